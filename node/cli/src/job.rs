@@ -17,7 +17,7 @@ use super::transport::segment;
 use super::words::{columns, moment, table};
 
 pub(super) const JOBS: &str = "/api/v2.0/mesh/jobs";
-const SCHEDULES: &str = "/api/v2.0/mesh/job-schedules";
+pub(crate) const SCHEDULES: &str = "/api/v2.0/mesh/job-schedules";
 
 /// How often `--wait` asks for the state of the job.
 const POLL: Duration = Duration::from_millis(500);
@@ -102,9 +102,17 @@ fn parameter(text: &str) -> Result<(String, Value), String> {
 /// Asks before a job deletes manifests, or frees content without its grace period.
 fn confirm(session: &mut Session<'_>, kind: &str, parameters: &JobParameters) -> Result<(), Failure> {
     let text = |name: &str| parameters.get(name).and_then(Value::as_str);
+    let is_real = parameters.get("dry_run") != Some(&Value::Bool(true));
     let age = match kind {
         "delete-untagged" => text("older_than"),
-        "gc" if parameters.get("dry_run") != Some(&Value::Bool(true)) => text("untagged_after"),
+        "gc" if is_real => text("untagged_after"),
+        "retention" if is_real => {
+            // The node refuses a job without a project.
+            let Some(project) = text("project") else { return Ok(()) };
+            let question =
+                format!("Delete the images of {} that no retention rule keeps, at all sites?", line(project));
+            return session.terminal.confirm(&question, session.global.yes);
+        }
         _ => return Ok(()),
     };
     let mut questions = Vec::new();

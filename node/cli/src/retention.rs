@@ -6,12 +6,14 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use wire::Received;
+use wire::jobs::JobSchedule;
 use wire::retention::{RetentionExecution, RetentionPreview, RetentionTask, RetentionTotals};
 
 use crate::Session;
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::job::SCHEDULES;
 use crate::plain::{line, page};
 use crate::transport::{self, API, raw, segment};
 use crate::words::{count, moment, table};
@@ -136,6 +138,11 @@ fn latest(node: &Connection, runs: &str) -> Result<Vec<RetentionExecution>, Fail
 }
 
 fn start(session: &mut Session<'_>, node: &Connection, project: &str, runs: &str) -> Result<Exit, Failure> {
+    // The run would wait without a word, and delete whenever the pause ends. Only administrators can see a pause.
+    if node.get::<JobSchedule>(&format!("{SCHEDULES}/retention")).is_ok_and(|schedule| schedule.paused) {
+        let cause = "retention jobs are paused at this site";
+        return Err(Failure::new(Code::Conflict, cause).next("portolan job resume retention"));
+    }
     if !session.global.yes {
         let totals = preview(node, project, "limit=0")?.totals;
         session.sure(&format!("Delete {} from {project}?", summary(&totals)))?;

@@ -96,6 +96,25 @@ fn a_portolan_comes_over_with_all_that_governs_it() {
     assert_eq!(eve[0]["disabled"], false);
 }
 
+#[test]
+fn the_newest_images_are_still_the_newest() {
+    let (far, near) = (TestNode::plain(), TestNode::plain());
+    let there = far.admin();
+    for build in 1..=12 {
+        let tag = format!("build-{build}");
+        push::image(&there, "library/app", &tag, &tag);
+    }
+    let (url, password) = (far.registry().address(), secret(&near, PASSWORD));
+    let (exit, done) = import(&near, &["harbor", &url, "--login", ADMIN, "--secret-file", &password]);
+    assert_eq!(exit, Some(0), "{done}");
+
+    near.cli(&["project", "retention", "library", "create", "last", "--newest", "3"]).expect_success();
+    let judged = near.cli(&["project", "retention", "library", "dry-run"]).expect_success().stdout();
+    let kept = judged.lines().filter(|line| line.ends_with("rule last"));
+    let kept: Vec<_> = kept.filter_map(|line| line.split(' ').next()).collect();
+    assert_eq!(kept, ["app:build-12", "app:build-11", "app:build-10"], "{judged}");
+}
+
 const BANNER: &str = r#"{"closable":true,"message":"We move on Friday","type":"warning"}"#;
 
 /// A Harbor with a project `harbourside`, as its version 2.13 answers an administrator. `registry`: its content.

@@ -18,7 +18,7 @@ use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName, Tag};
 use tokio::sync::{Mutex, Semaphore};
 
 use super::job::JobReporter;
-use super::names::Roots;
+use super::names::{PushTimes, Roots};
 use super::source::{Blob, Source};
 use super::tally::{Count, Tally, Trouble};
 use super::target::{Begun, Target, Upload};
@@ -64,11 +64,25 @@ pub(super) struct Shelf<'a> {
     referred: RefCell<BTreeSet<Digest>>,
     /// Blobs that are here.
     blobs: RefCell<BTreeSet<Digest>>,
+    pushed: PushTimes,
 }
 
 impl<'a> Shelf<'a> {
     pub(super) fn new(from: &'a RemoteName, to: &'a RepositoryName) -> Self {
-        Self { from, to, manifests: RefCell::default(), referred: RefCell::default(), blobs: RefCell::default() }
+        let pushed = PushTimes::new();
+        Self {
+            from,
+            to,
+            manifests: RefCell::default(),
+            referred: RefCell::default(),
+            blobs: RefCell::default(),
+            pushed,
+        }
+    }
+
+    /// Has the images arrive in the order of these times, so that a retention rule takes the same ones for the newest.
+    pub(super) fn in_order_of(self, pushed: PushTimes) -> Self {
+        Self { pushed, ..self }
     }
 
     /// Whether a manifest is here whole.
@@ -165,24 +179,43 @@ impl<'a> Copier<'a> {
     /// # Errors
     /// [`Failure`], when there is no use in going on.
     pub(super) async fn images(&self, shelf: &Shelf<'_>, roots: Roots) -> Result<(), Failure> {
-        each(roots, self.parallel, |(digest, tags)| async move {
-            let what = match tags.first() {
-                Some(tag) => format!("{}:{tag}", shelf.to),
-                None => format!("{}@{digest}", shelf.to),
-            };
-            match self.image(shelf, digest, &tags).await {
-                Ok(()) => {
-                    self.tally.borrow_mut().images += 1;
-                    self.say(&what);
-                    Ok(())
+        let mut roots: Vec<(Digest, Vec<Tag>)> = roots.into_iter().collect();
+        // An image without a time was pushed after the list was read.
+        roots.sort_by_key(|(digest, _)| (!shelf.pushed.contains_key(digest), shelf.pushed.get(digest).copied()));
+        // Each is locked from when its image begins until that and all before it have ended. Blobs do not wait for them.
+        let places: Vec<Mutex<()>> = roots.iter().map(|_| Mutex::default()).collect();
+        let places = places.as_slice();
+        each(roots.into_iter().enumerate(), self.parallel, move |(at, (digest, tags))| {
+            let place = places[at].try_lock().ok();
+            let before = places[..at].last().filter(|_| !shelf.pushed.is_empty());
+            async move {
+                let what = match tags.first() {
+                    Some(tag) => format!("{}:{tag}", shelf.to),
+                    None => format!("{}@{digest}", shelf.to),
+                };
+                let copied = self.image(shelf, digest, &tags, before).await;
+                wait_for(before).await;
+                drop(place);
+                match copied {
+                    Ok(()) => {
+                        self.tally.borrow_mut().images += 1;
+                        self.say(&what);
+                        Ok(())
+                    }
+                    Err(trouble) => self.missed(what, trouble),
                 }
-                Err(trouble) => self.missed(what, trouble),
             }
         })
         .await
     }
 
-    async fn image(&self, shelf: &Shelf<'_>, digest: Digest, tags: &[Tag]) -> Result<(), Trouble> {
+    async fn image(
+        &self,
+        shelf: &Shelf<'_>,
+        digest: Digest,
+        tags: &[Tag],
+        before: Option<&Mutex<()>>,
+    ) -> Result<(), Trouble> {
         let mut missing = Vec::new();
         for tag in tags {
             let named = self.target.manifest(shelf.to, &Reference::Tag(tag.clone())).await?;
@@ -192,15 +225,22 @@ impl<'a> Copier<'a> {
                 missing.push(tag.clone());
             }
         }
-        if !self.manifest(shelf, digest, &missing, 0).await? {
+        if !self.manifest(shelf, digest, &missing, 0, before).await? {
             return Err(Trouble::One(format!("the source does not have the manifest {digest}")));
         }
         self.tally.borrow_mut().tags.sent += missing.len() as u64;
         Ok(())
     }
 
-    /// Copies a manifest after all that it names, and what refers to it; sets the tags last.
-    fn manifest<'s>(&'s self, shelf: &'s Shelf<'s>, digest: Digest, tags: &'s [Tag], depth: usize) -> Copying<'s> {
+    /// Copies a manifest after all that it names, and what refers to it; sets the tags last, once `before` is free.
+    fn manifest<'s>(
+        &'s self,
+        shelf: &'s Shelf<'s>,
+        digest: Digest,
+        tags: &'s [Tag],
+        depth: usize,
+        before: Option<&'s Mutex<()>>,
+    ) -> Copying<'s> {
         Box::pin(async move {
             if tags.is_empty() && shelf.has(&digest) {
                 return Ok(true);
@@ -225,6 +265,7 @@ impl<'a> Copier<'a> {
                 && (here.is_none() || !tags.is_empty())
                 && !self.dry_run
             {
+                wait_for(before).await;
                 let published = self.target.publish(shelf.to, &digest, (bytes, kind), tags).await;
                 published.map_err(|trouble| incomplete(trouble, absent, shelf.to))?;
             }
@@ -240,7 +281,7 @@ impl<'a> Copier<'a> {
     async fn parts(&self, shelf: &Shelf<'_>, manifest: &Manifest, depth: usize) -> Result<usize, Trouble> {
         let mut absent = 0;
         for child in manifest.children() {
-            if !self.manifest(shelf, child.digest, &[], depth + 1).await? {
+            if !self.manifest(shelf, child.digest, &[], depth + 1, None).await? {
                 absent += 1;
             }
         }
@@ -266,7 +307,7 @@ impl<'a> Copier<'a> {
             if shelf.referred.borrow().contains(&one) {
                 continue;
             }
-            let trouble = match self.manifest(shelf, one, &[], depth + 1).await {
+            let trouble = match self.manifest(shelf, one, &[], depth + 1, None).await {
                 Ok(true) => continue,
                 Ok(false) => Trouble::One("the source lists it and does not have it".into()),
                 Err(trouble) => trouble,
@@ -357,6 +398,13 @@ impl<'a> Copier<'a> {
             self.said.set(now);
             self.say(&format!("{}, {} sent", words::count(tally.images, "image", "images"), size(tally.bytes)));
         }
+    }
+}
+
+/// Returns when the image that holds this place has ended.
+async fn wait_for(place: Option<&Mutex<()>>) {
+    if let Some(place) = place {
+        drop(place.lock().await);
     }
 }
 

@@ -9,12 +9,13 @@ use clap::Args;
 use protocol::{Digest, Tag};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use wire::Time;
 
 use super::How;
 use super::access::Access;
 use super::copy::Copier;
 use super::job::JobReporter;
-use super::names::{Roots, Which};
+use super::names::{PushTimes, Which};
 use super::registry::repository;
 use super::source::{Registry, Source};
 use super::tag_rules::ImportedTagRules;
@@ -64,11 +65,15 @@ struct Listed {
 struct Artifact {
     digest: Digest,
     tags: Option<Vec<Named>>,
+    #[serde(default)]
+    push_time: Time,
 }
 
 #[derive(Debug, PartialEq, Eq, Deserialize)]
 struct Named {
     name: Tag,
+    #[serde(default)]
+    push_time: Time,
 }
 
 impl FromHarbor {
@@ -204,19 +209,26 @@ fn copy_project(theirs: &Connection, copy: &Copier<'_>, registry: Registry<'_>, 
         // What has no tag is pulled by its digest, and only this list has it.
         let listed =
             transport::repository(&name).and_then(|path| theirs.list_of::<Artifact>(&format!("{path}/artifacts")));
-        let roots = match listed {
-            Ok(artifacts) => artifacts.into_iter().map(Artifact::root).collect(),
+        let artifacts = match listed {
+            Ok(artifacts) => artifacts,
             Err(failure) => {
                 copy.missed(name, one(failure))?;
-                Roots::new()
+                Vec::new()
             }
         };
-        copy.run(repository(copy, registry, (&from, &to), &Which::default(), roots))?;
+        let pushed: PushTimes = artifacts.iter().map(|artifact| (artifact.digest, artifact.pushed())).collect();
+        let roots = artifacts.into_iter().map(Artifact::root).collect();
+        copy.run(repository(copy, registry, (&from, &to), &Which::default(), roots, pushed))?;
     }
     Ok(())
 }
 
 impl Artifact {
+    /// A new tag counts as a push.
+    fn pushed(&self) -> Time {
+        self.tags.iter().flatten().map(|tag| tag.push_time).fold(self.push_time, Ord::max)
+    }
+
     fn root(self) -> (Digest, Vec<Tag>) {
         (self.digest, self.tags.into_iter().flatten().map(|tag| tag.name).collect())
     }

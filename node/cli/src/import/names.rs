@@ -66,6 +66,9 @@ impl Which {
 /// What goes into one repository: manifests, and the tags that name them.
 pub(super) type Roots = BTreeMap<Digest, Vec<Tag>>;
 
+/// When images were last pushed at the source. Empty if it does not tell.
+pub(super) type PushTimes = BTreeMap<Digest, wire::Time>;
+
 /// Repository and tag of a name as images carry it in a layout: `v1`, `app:v1`, `docker.io/library/app:v1`.
 fn parts(name: &str) -> (Option<RepositoryName>, Option<Tag>) {
     if !name.contains(['/', ':', '@']) {

@@ -8,7 +8,7 @@ use protocol::{Digest, RepositoryName, Tag};
 use super::access::Access;
 use super::copy::{Copier, Shelf};
 use super::job::JobReporter;
-use super::names::{Roots, Which};
+use super::names::{PushTimes, Roots, Which};
 use super::source::{Registry, Source};
 use super::tally::Trouble;
 use super::target::Target;
@@ -63,7 +63,7 @@ impl FromRegistry {
         };
         for from in names {
             match self.which.here(&from) {
-                Ok(to) => repository(copy, registry, (&from, &to), &self.which, Roots::new()).await?,
+                Ok(to) => repository(copy, registry, (&from, &to), &self.which, Roots::new(), PushTimes::new()).await?,
                 Err(cause) => copy.missed(from.to_string(), Trouble::One(cause))?,
             }
         }
@@ -102,6 +102,7 @@ pub(super) async fn repository(
     (from, to): (&RemoteName, &RepositoryName),
     which: &Which,
     mut roots: Roots,
+    pushed: PushTimes,
 ) -> Result<(), Failure> {
     copy.tally.borrow_mut().repositories += 1;
     let all = match tags(registry, from).await {
@@ -111,7 +112,7 @@ pub(super) async fn repository(
         Ok(None) => return copy.missed(to.to_string(), Trouble::One("the source has no such repository".into())),
         Err(trouble) => return copy.missed(to.to_string(), trouble),
     };
-    let shelf = Shelf::new(from, to);
+    let shelf = Shelf::new(from, to).in_order_of(pushed);
     let known: BTreeSet<Tag> = roots.values().flatten().cloned().collect();
     let (wanted, mut others): (Vec<_>, Vec<_>) =
         all.into_iter().filter(|tag| !known.contains(tag)).partition(|tag| which.has_tag(tag));

@@ -89,6 +89,10 @@ impl ProjectRules<'_> {
             self.node.send(&format!("{API}/retentions"), &json!({ "rules": rules, "scope": scope }))?;
         }
         let (mut note, cron) = (self.counted(rules.len()), raw(&policy, "/trigger/settings/cron"));
+        let mut selectors = rules.iter().filter_map(|rule| rule["tag_selectors"].as_array()).flatten();
+        if selectors.any(|selector| selector["kind"] == "label") {
+            note += "; a rule keeps images by their labels, which are not imported: add them before a run";
+        }
         if !cron.is_empty() {
             note += &format!(
                 "; the schedule is off, because times of pushes and pulls start anew. After a dry run: portolan project \
