@@ -64,6 +64,7 @@ impl RetentionJob {
                 note_deleted(registry, job, (&survey.project, name), &verdicts, outcome.is_ok());
             }
             outcome?;
+            job.progress(done as u64 + 1, Some(repositories.len() as u64), "repositories");
         }
         Ok(())
     }
