@@ -5,7 +5,9 @@
 
 mod access_key;
 mod label;
+mod ldap_directory;
 mod member;
+mod outside;
 mod oidc_provider;
 mod particulars;
 mod placement_policy;
@@ -25,7 +27,9 @@ mod workload_trust;
 
 pub use access_key::{AccessKey, AccessKeyId, KeyAccess};
 pub use label::{Label, LabelAssignment, LabelAssignmentKey};
+pub use ldap_directory::{LdapDirectory, LdapScope};
 pub use member::{Entity, Member, MemberKey};
+pub use outside::{OutsideAccount, OutsideGroup, OutsideGroupKey, PersonConfirmation, SourceId, SourceRefusal};
 pub use particulars::{Particulars, ParticularsKey};
 pub use placement_policy::{PlacementMode, PlacementPolicy};
 pub use pull_gate::{ExceptedRule, GateException, GateMode, HeldTag, PullGate};

@@ -6,9 +6,11 @@
 
 mod backoff;
 mod checked;
+pub mod ldap;
 mod delegation;
 pub(crate) mod jwt;
 mod line;
+pub mod outside;
 mod password;
 mod scanner_pass;
 mod scope;

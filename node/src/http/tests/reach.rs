@@ -116,6 +116,8 @@ const TABLE: &[(RecordKind, Reach)] = &[
     (RecordKind::WEBHOOK, Reach::Words(&[])),
     (RecordKind::RETENTION_RULE, Reach::Words(&[])),
     (RecordKind::IMMUTABLE_RULE, Reach::Words(&[])),
+    (RecordKind::LDAP_DIRECTORY, Reach::Words(&[])),
+    (RecordKind::CONFIRMATION, Reach::Unsaid("holds times under the name of an account, which every site knows")),
     (RecordKind::LABELLED, Reach::Words(&[])),
     (RecordKind::PARTICULARS, Reach::Words(&[])),
     (RecordKind::OIDC_PROVIDER, Reach::Words(&[])),

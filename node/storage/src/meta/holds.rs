@@ -82,6 +82,8 @@ impl Act {
             Credential::Socket => true,
             Credential::None | Credential::Site => false,
             Credential::Password
+            | Credential::Directory
+            | Credential::KeptPassword
             | Credential::AccessKey
             | Credential::Workload
             | Credential::Provider

@@ -153,6 +153,7 @@ impl GovernedResource for RetentionRuleKind {
                 ("KEEPS", "/keeps"),
                 ("REPOSITORIES", "/repositories"),
                 ("TAGS", "/tags"),
+                ("EXCEPT", "/except_tags"),
                 ("VERSIONS", "/versions"),
                 ("LABELS", "/labels"),
                 ("DISABLED", "/disabled"),
