@@ -513,6 +513,7 @@ impl Node {
             logins: self.app.authenticator(),
             pulls,
             placement: Arc::new(self.registry.clone()),
+            provider_logins: Arc::new(self.registry.clone()),
             administration,
             keeper,
             home,

@@ -100,7 +100,7 @@ impl Connection {
                     guard(&destination(url)?)?;
                 }
                 let user = global.user.clone().unwrap_or_else(|| ADMIN.into());
-                Login { user, password: password(global)?.into(), ca: None, allow_plain: false }
+                Login { user, password: password(global)?.into(), ca: None, allow_plain: false, key_id: None }
             }
         };
         Self::logged_in(url, global, &login)

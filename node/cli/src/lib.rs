@@ -14,6 +14,7 @@ mod config;
 mod connection;
 mod content;
 mod deleted;
+mod device_login;
 pub mod doctor;
 mod events;
 pub mod exit;
@@ -25,6 +26,7 @@ mod group;
 mod habits;
 mod import;
 mod job;
+mod key;
 mod login;
 mod maintenance;
 mod member;
@@ -59,6 +61,7 @@ mod webhook;
 pub mod welcome;
 mod why;
 pub mod words;
+mod workload;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -225,6 +228,10 @@ enum Command {
     /// Manage robots: accounts for programs.
     #[command(subcommand)]
     Robot(robot::Robot),
+    /// Manage access keys: named, limited and expiring passwords for docker login.
+    #[command(subcommand)]
+    Key(key::KeyCommand),
+    CredentialProvider(workload::CredentialProvider),
     #[command(flatten)]
     Governed(governed::SystemCommand),
     /// Show or change the settings of the whole mesh. For one node's configuration, see `portolan config`.
@@ -407,6 +414,8 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::User(user) => user.run(session),
         Command::Group(group) => group.run(session),
         Command::Robot(robot) => robot.run(session),
+        Command::Key(key) => key.run(session),
+        Command::CredentialProvider(provider) => provider.run(session),
         Command::Governed(command) => command.run(session),
         Command::Settings(settings) => settings.run(session),
         Command::Repository(repository) => repository.run(session),

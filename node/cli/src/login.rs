@@ -19,7 +19,7 @@ use super::Session;
 use super::connection::{Connection, SHORT, greet, unreadable, url_of};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::secret;
+use super::{device_login, secret};
 
 /// Who one is without saying so.
 pub(super) const ADMIN: &str = "admin";
@@ -64,6 +64,9 @@ pub(super) struct Login {
     /// Whether the password may go in clear text.
     #[serde(default)]
     pub(super) allow_plain: bool,
+    /// The id of the key that a log-in at a provider created. The log-out deletes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) key_id: Option<u32>,
 }
 
 /// The logins that are saved, by URL.
@@ -161,6 +164,10 @@ pub(super) struct In {
     /// Read the password from the first line of stdin. Default: --password-file, PORTOLAN_PASSWORD, or a prompt.
     #[arg(long)]
     password_stdin: bool,
+    /// Log in at this OpenID Connect provider, by a code that you confirm in a browser. Default, if neither a user nor a
+    /// password is given: the node's only provider.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["password_stdin", "username"])]
+    provider: Option<String>,
     /// Docker's name for --user.
     #[arg(long, hide = true)]
     username: Option<String>,
@@ -180,10 +187,20 @@ impl In {
         // Before a password is asked for that could not be sent.
         greet(&url, global)?;
         let path = place_or_why()?;
-        let user = self.username.as_ref().or(global.user.as_ref()).cloned().unwrap_or_else(|| ADMIN.into());
-        let password = secret::for_login(global, self.password_stdin, &format!("Password of {user}: "))?;
         let ca = global.ca.as_ref().map(|ca| std::path::absolute(ca).unwrap_or_else(|_| ca.clone()));
-        let login = Login { user, password, ca, allow_plain: global.allow_plain };
+        let node = Connection::anonymous(&url, global.ca.as_deref())?;
+        let (user, password, key_id) = match self.chosen_provider(session, &node)? {
+            Some(provider) => {
+                let key = device_login::run(session, &node, &provider)?;
+                (key.username, Secret::from(key.secret), Some(key.id))
+            }
+            None => {
+                let user = self.username.as_ref().or(global.user.as_ref()).cloned().unwrap_or_else(|| ADMIN.into());
+                let password = secret::for_login(global, self.password_stdin, &format!("Password of {user}: "))?;
+                (user, password, None)
+            }
+        };
+        let login = Login { user, password, ca, allow_plain: global.allow_plain, key_id };
         check(&Connection::logged_in(&url, global, &login)?)?;
         let mut logins = Logins::read_from(&path)?;
         let user = login.user.clone();
@@ -192,6 +209,22 @@ impl In {
         let data = json!({ "url": key(&url), "user": user });
         session.terminal.answer(&format!("{user} is logged in at {}\n", key(&url)), &data)?;
         Ok(Exit::Ok)
+    }
+
+    /// The provider to log in at; `None`: a password is used.
+    fn chosen_provider(&self, session: &Session<'_>, node: &Connection) -> Result<Option<String>, Failure> {
+        let global = session.global;
+        let has_password =
+            self.password_stdin || global.password_file.is_some() || std::env::var_os("PORTOLAN_PASSWORD").is_some();
+        if self.provider.is_some() || has_password || self.username.is_some() || global.user.is_some() {
+            return Ok(self.provider.clone());
+        }
+        let mut all = device_login::providers(node);
+        if all.len() > 1 {
+            let next = format!("--provider with one of {}, or --user NAME", all.join(", "));
+            return Err(Failure::new(Code::Usage, format!("{} has several providers", node.name())).next(next));
+        }
+        Ok(all.pop())
     }
 }
 
@@ -225,7 +258,14 @@ impl Out {
         let Some(url) = logins.url_of(&self.url) else {
             return Err(Failure::new(Code::NotFound, format!("there is no saved login for {}", self.url)));
         };
-        logins.0.remove(&url);
+        if let Some(login @ Login { key_id: Some(id), .. }) = &logins.0.remove(&url) {
+            let delete = |node: Connection| node.delete(&format!("{}/{id}", super::key::keys_path(&node, None)?));
+            if let Err(failure) = Connection::logged_in(&url, session.global, login).and_then(delete) {
+                session
+                    .terminal
+                    .warn(&format!("the key of this log-in was not deleted at the node: {}", failure.cause));
+            }
+        }
         save(&logins, &path)?;
         session.terminal.answer(&format!("logged out of {url}\n"), &json!({ "url": url }))?;
         Ok(Exit::Ok)
@@ -238,7 +278,13 @@ mod tests {
     use super::*;
 
     fn login(user: &str) -> Login {
-        Login { user: user.into(), password: Secret::from("Harbor12345".to_owned()), ca: None, allow_plain: false }
+        Login {
+            user: user.into(),
+            password: Secret::from("Harbor12345".to_owned()),
+            ca: None,
+            allow_plain: false,
+            key_id: None,
+        }
     }
 
     #[test]

@@ -150,6 +150,11 @@ impl Terminal {
         }
     }
 
+    /// Says what the person has to do now. Even when quiet.
+    pub fn instruct(&mut self, line: &str) {
+        self.aside(&plain::lines(line));
+    }
+
     /// Says what should be looked at. Even when quiet.
     pub fn warn(&mut self, line: &str) {
         self.aside(&format!("warning: {}", plain::lines(line)));

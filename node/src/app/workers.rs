@@ -18,6 +18,8 @@ use storage::store::Store;
 /// How often due jobs are started.
 const JOBS_PERIOD: Duration = Duration::from_secs(1);
 
+/// How often it is looked whether a provider or the issuer of a workload has to be asked.
+const ISSUERS_PERIOD: Duration = Duration::from_secs(1);
 /// How often events are moved to the audit log.
 const AUDIT_PERIOD: Duration = Duration::from_secs(1);
 
@@ -108,6 +110,22 @@ impl Node {
         self.until_stopped("directories", async move { authenticator.follow_directories().await });
         let scanning = registry.clone();
         self.until_stopped("scans", async move { scanning.follow_scans().await });
+        let (asking, unknown, clock) =
+            (registry.clone(), app.authenticator().unknown_issuer_keys(), Arc::clone(&self.world.clock));
+        self.until_stopped("keys of issuers", async move {
+            loop {
+                clock.sleep(ISSUERS_PERIOD).await;
+                Box::pin(asking.fetch_issuer_keys(&unknown)).await;
+            }
+        });
+        self.every(
+            "people of providers",
+            ISSUERS_PERIOD,
+            (registry.clone(), workers.clone()),
+            |(registry, scope)| async move {
+                Box::pin(registry.refresh_provider_people(&scope)).await;
+            },
+        );
         self.every("pulls", PULLS_PERIOD, registry.clone(), note_pulls);
         self.every("caches of other registries", CACHES_PERIOD, registry.mirror().clone(), |mirror| async move {
             mirror.look_after(false).await;

@@ -26,6 +26,14 @@ const NOT_HERE: &str = "wrong name or password, or this account may not log in a
 pub(super) const DIRECTORY_AWAY: &str = "wrong name or password, or the directory that knows them can't be reached. Until \
                                          it is back, only passwords that it accepted recently work";
 
+/// What is said of an access key, whatever is wrong with it.
+const NO_KEY: &str = "this access key is not valid for this user name at this site. It may have expired or been deleted, or \
+                      the account's provider has to confirm it again: log in to the console";
+
+/// What is said of the token of a workload.
+const NO_TRUST: &str =
+    "no workload trust accepts this token: an administrator sees why with `portolan identity workload test`";
+
 /// The cookie that names a browser's session.
 pub(super) const SESSION_COOKIE: &str = "sid";
 
@@ -89,9 +97,14 @@ impl Call {
             outcome => outcome,
         };
         self.count(&outcome);
-        let has_password = matches!(credentials, ClientCredentials::Basic { .. });
-        let refused = |error| {
-            if has_password { self.not_let_in(error, help()) } else { Error::authentication(error, help()) }
+        let refused = |error| match &credentials {
+            ClientCredentials::Basic { password, .. } => self.not_let_in(error, password, help()),
+            ClientCredentials::Bearer(token) if token.is_jwt() => self.not_let_in(error, token, help()),
+            ClientCredentials::Bearer(_)
+            | ClientCredentials::None
+            | ClientCredentials::Session(_)
+            | ClientCredentials::LocalOperator
+            | ClientCredentials::Vouched(_) => Error::authentication(error, help()),
         };
         let principal = outcome.map_err(refused)?;
         let through = self.through();
@@ -110,7 +123,10 @@ impl Call {
     }
 
     /// What a client is told whose name and password made no principal.
-    pub(super) fn not_let_in(&self, error: AuthError, help: Challenge) -> Error {
+    pub(super) fn not_let_in(&self, error: AuthError, shown: &ClientSecret, help: Challenge) -> Error {
+        if matches!(error, AuthError::Invalid) && (shown.is_jwt() || shown.is_access_key()) {
+            return Error::unauthorized(help.invalid_token(), if shown.is_jwt() { NO_TRUST } else { NO_KEY });
+        }
         if matches!(error, AuthError::Invalid) && self.authenticator().is_directory_away() {
             return Error::unauthorized(help.invalid_token(), DIRECTORY_AWAY);
         }

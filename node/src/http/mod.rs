@@ -22,6 +22,7 @@ mod forward_limits;
 pub mod forwarded;
 mod health;
 mod intake;
+mod oidc;
 pub mod operator;
 pub mod page;
 pub mod query;

@@ -17,9 +17,11 @@ pub(super) const ALLOWED: &[&str] = &[
     "updateConfigurations",
     // Reads that have a body.
     "exportBundle",
+    "pingOIDC",
     "pingRegistry",
     "planBundle",
     "planPolicies",
+    "testWorkloadToken",
     "verifyAudit",
     // The upkeep of this site's disk. Garbage collection deletes no untagged manifests in this mode.
     "collectGarbage",

@@ -19,7 +19,7 @@ use tower::ServiceExt as _;
 use super::body::{Body, Receiving};
 use super::call::Call;
 use super::error::Error;
-use super::{Response, api, console, session, token};
+use super::{Response, api, console, oidc, session, token};
 
 /// An answer inside the router.
 pub(super) type RoutedResponse = axum::response::Response;
@@ -30,7 +30,11 @@ static ROUTER: LazyLock<Router> = LazyLock::new(|| {
         // Harbor asks for this before it replicates, and takes a registry without it for an old one.
         .route("/api/version", get(([(CONTENT_TYPE, "application/json")], "{\"version\":\"v2.0\"}\n")))
         .method_not_allowed_fallback(async || Error::method("GET, HEAD"));
-    let all = api::dispatch::router().merge(session::router()).merge(console::router()).merge(signposts);
+    let all = api::dispatch::router()
+        .merge(session::router())
+        .merge(oidc::router())
+        .merge(console::router())
+        .merge(signposts);
     all.route("/service/token", any(token::answer)).fallback(async || Error::no_route()).with_state(())
 });
 

@@ -19,7 +19,7 @@ use super::challenge::Challenge;
 use super::error::Error;
 use super::query::Query;
 use super::router::CurrentRequest;
-use crate::auth::{AuthError, ClientCredentials, ClientSecret};
+use crate::auth::{AuthError, ClientCredentials, ClientSecret, Principal};
 
 /// Longest form, in bytes.
 const MAX_FORM: usize = 16 * 1024;
@@ -55,11 +55,21 @@ async fn log_in(mut current: CurrentRequest) -> Result<Response, Error> {
             Error::authentication(other, Challenge::administration())
         }
     })?;
-    // A robot has no session.
-    let mut session = call.authenticator().begin_session(&principal).ok_or_else(refused)?;
+    start(call, &principal, Some((name, &ClientSecret::new(password))))
+}
+
+/// Begins the session of a person who has just logged in. `login`: the name and secret with which this site can forward
+/// their changes to an authority.
+pub(super) fn start(
+    call: &Call,
+    principal: &Principal,
+    login: Option<(&str, &ClientSecret)>,
+) -> Result<Response, Error> {
+    // A robot has no session, and neither has an access key: the session would outlive it.
+    let mut session = call.authenticator().begin_session(principal).ok_or_else(refused)?;
     let site = call.registry().site();
-    if !site.administers() || site.deletes_only_its_own() {
-        call.authenticator().carry_in_session(&mut session, name, &ClientSecret::new(password));
+    if let Some((name, secret)) = login.filter(|_| !site.administers() || site.deletes_only_its_own()) {
+        call.authenticator().carry_in_session(&mut session, name, secret);
     }
     end_old(call);
     call.registry().note_login(&principal.actor(), &call.id);
@@ -71,7 +81,11 @@ async fn log_in(mut current: CurrentRequest) -> Result<Response, Error> {
 }
 
 async fn log_out(mut current: CurrentRequest) -> Result<Response, Error> {
-    let call = &mut current.call;
+    end(&mut current.call).await
+}
+
+/// Ends the session of a request, and finds out whose it was.
+pub(super) async fn end(call: &mut Call) -> Result<Response, Error> {
     same_origin(call)?;
     if matches!(call.credentials(), Ok(ClientCredentials::Session(_))) {
         call.identify(Challenge::administration).await?;
@@ -94,11 +108,15 @@ fn end_old(call: &Call) {
     }
 }
 
+/// `Secure` when the client speaks HTTPS, whatever the public URL says, and by that URL behind a proxy that does not tell.
+pub(super) fn secure_flag(call: &Call) -> &'static str {
+    if call.client.secure || call.base().starts_with("https://") { "; Secure" } else { "" }
+}
+
 /// 200 with the cookie, which no script can read and no other site's form sends along. It ends with the browser unless it
 /// is to go at once.
 fn cookie(call: &Call, id: &str, age: Option<u32>) -> Result<Response, Error> {
-    // When the client speaks HTTPS, whatever the public URL says, and behind a proxy that does not tell by that URL.
-    let secure = if call.client.secure || call.base().starts_with("https://") { "; Secure" } else { "" };
+    let secure = secure_flag(call);
     let age = age.map_or_else(String::new, |seconds| format!("; Max-Age={seconds}"));
     let text = format!("{SESSION_COOKIE}={id}; Path=/; HttpOnly; SameSite=Lax{secure}{age}");
     let mut value = HeaderValue::try_from(text).map_err(Error::internal)?;

@@ -59,7 +59,8 @@ async fn post(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
         return Ok(refused("invalid_request", "username and password are needed"));
     };
     let checked = call.check(name, password).await;
-    let principal = checked.map_err(|error| call.not_let_in(error, Challenge::administration()))?;
+    let principal =
+        checked.map_err(|error| call.not_let_in(error, &ClientSecret::new(password), Challenge::administration()))?;
     call.registry().note_login(&principal.actor(), &call.id);
     let shown = ClientCredentials::Basic { name: name.to_owned(), password: ClientSecret::new(password) };
     let scopes = scopes(form.all("scope"));

@@ -81,6 +81,8 @@ pub struct OidcProviderInfo {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LoginProvider {
     pub name: String,
+    /// The text of its button.
+    pub label: String,
     /// Send the browser there. Add `&redirect_url=PATH` for the page below `/ui/` at which it arrives after the log-in.
     pub login_url: String,
 }
@@ -91,25 +93,6 @@ pub struct LoginProvider {
 pub struct OidcPingReq {
     pub url: String,
     pub verify_cert: bool,
-}
-
-/// What this site finds when it asks a provider.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct OidcProviderTest {
-    /// Whether people can log in.
-    pub ok: bool,
-    /// The URL to register at the provider for this site.
-    pub redirect_uri: String,
-    pub steps: Vec<OidcTestStep>,
-}
-
-/// One step of a provider's test.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct OidcTestStep {
-    pub step: String,
-    /// `ok`, `warning` or `failed`.
-    pub outcome: String,
-    pub detail: String,
 }
 
 /// Begins a log-in of the command line: the body of `POST /c/oidc/device`.

@@ -53,6 +53,7 @@ impl RecordKind {
                 | Self::SCAN_EPOCH
                 | Self::HELD_TAG
                 | Self::CONFIRMATION
+                | Self::ISSUER_KEYS
         )
     }
 }

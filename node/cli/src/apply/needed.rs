@@ -57,6 +57,7 @@ fn needs(step: &Step) -> Vec<(Kind, String)> {
         | Kind::RightsItem(_)
         | Kind::User
         | Kind::SystemItem(_)
+        | Kind::RobotItem(_)
         | Kind::Project
         | Kind::ProjectItem(_)
         | Kind::Robot => Vec::new(),

@@ -186,7 +186,7 @@ fn create(node: &Connection, key: &Key, fields: &Fields, shown: &mut Vec<Shown>)
     let name = key.name.as_str();
     match key.kind {
         Kind::Settings => change(node, key, fields),
-        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::ProjectItem(spec) => {
+        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::RobotItem(spec) | Kind::ProjectItem(spec) => {
             items::create(node, spec, key, fields)
         }
         Kind::User => {
@@ -273,7 +273,7 @@ fn change(node: &Connection, key: &Key, fields: &Fields) -> Result<(), Failure> 
     let name = key.name.as_str();
     match key.kind {
         Kind::Settings => node.put(&format!("{API}{}", settings::PATH), &json!(fields)),
-        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::ProjectItem(spec) => {
+        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::RobotItem(spec) | Kind::ProjectItem(spec) => {
             items::change(node, spec, key, fields)
         }
         Kind::User => {
@@ -322,7 +322,9 @@ fn delete(node: &Connection, key: &Key) -> Result<(), Failure> {
     let name = key.name.as_str();
     match key.kind {
         Kind::Settings => Ok(()),
-        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::ProjectItem(spec) => items::delete(node, spec, key),
+        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::RobotItem(spec) | Kind::ProjectItem(spec) => {
+            items::delete(node, spec, key)
+        }
         Kind::User => node.delete(&user::path(user::find(node, name)?)),
         Kind::Group => node.delete(&group::path(number(&group::find(node, name)?, "/id")?)),
         Kind::Project => node.delete(&project(name)),

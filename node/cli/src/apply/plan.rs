@@ -32,6 +32,8 @@ pub(super) enum Kind {
     Grant,
     /// An account for a program.
     Robot,
+    /// An item of a governed kind that names a robot.
+    RobotItem(&'static KindSpec),
 }
 
 /// One governed thing by its name.
@@ -141,6 +143,7 @@ impl Kind {
         match (in_project, spec.access) {
             (true, _) => Self::ProjectItem(spec),
             (false, KindAccess::Administrator) => Self::RightsItem(spec),
+            (false, _) if spec.record.0 == protocol::record::RecordKind::WORKLOAD_TRUST.0 => Self::RobotItem(spec),
             (false, _) => Self::SystemItem(spec),
         }
     }
@@ -151,7 +154,9 @@ impl Kind {
             Self::Settings => "settings",
             Self::User => "user",
             Self::Group => "group",
-            Self::RightsItem(spec) | Self::SystemItem(spec) | Self::ProjectItem(spec) => spec.word(),
+            Self::RightsItem(spec) | Self::SystemItem(spec) | Self::RobotItem(spec) | Self::ProjectItem(spec) => {
+                spec.word()
+            }
             Self::Project => "project",
             Self::Member => "member",
             Self::Grant => "grant",

@@ -144,6 +144,7 @@ impl Takeover {
                 | Kind::RightsItem(_)
                 | Kind::Group
                 | Kind::SystemItem(_)
+                | Kind::RobotItem(_)
                 | Kind::ProjectItem(_)
                 | Kind::Grant => {}
             }

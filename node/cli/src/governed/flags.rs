@@ -39,6 +39,7 @@ pub(super) fn command(spec: &KindSpec, commands: &KindCommands, in_project: bool
         commands.ping.map(|help| Command::new("ping").about(help).arg(name())),
         routes.delete.map(|delete| verb("delete", delete).arg(name())),
         (spec.record == RecordKind::GATE).then(dry_run::command),
+        (spec.record == RecordKind::WORKLOAD_TRUST).then(crate::workload::test_command),
     ];
     let command = Command::new(word).about(commands.about).subcommands(verbs.into_iter().flatten());
     let executions = (spec.record == RecordKind::REPLICATION_RULE).then(crate::replication::ExecutionCommand::commands);

@@ -103,6 +103,9 @@ impl<const IN_PROJECT: bool> KindCommand<IN_PROJECT> {
             let project = self.project.as_deref().unwrap_or_default();
             return crate::retention::run(session, &node, (&self.verb, project), &self.arguments);
         }
+        if self.spec.record == RecordKind::WORKLOAD_TRUST && self.verb == crate::workload::TEST {
+            return crate::workload::test(session, &node, &self.arguments);
+        }
         if self.verb == dry_run::VERB {
             return dry_run::run(session, node, self.project.as_deref(), &self.arguments);
         }

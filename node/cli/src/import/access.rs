@@ -43,7 +43,13 @@ impl Access {
     pub(super) fn login(&self) -> Result<Option<Login>, Failure> {
         let Some(name) = &self.login else { return Ok(None) };
         let password = secret::given(self.secret_file.as_deref(), name)?;
-        Ok(Some(Login { user: name.clone(), password, ca: self.certificates.clone(), allow_plain: false }))
+        Ok(Some(Login {
+            user: name.clone(),
+            password,
+            ca: self.certificates.clone(),
+            allow_plain: false,
+            key_id: None,
+        }))
     }
 
     /// The registry at `url`, as somebody or as nobody. Its own addresses may be reached, for they were named; others in a

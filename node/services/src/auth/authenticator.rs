@@ -23,12 +23,12 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::backoff::Backoff;
 use super::checked::Checked;
 use super::delegation::Delegation;
-use super::workload::UnknownIssuerKeys;
 use super::line::{Full, Line};
 use super::password::{self, Verifier, WeakPassword};
 use super::scanner_pass::{self, ScannerPasses};
 use super::session::Sessions;
 use super::token::{Claims, Key, Reader};
+use super::workload::UnknownIssuerKeys;
 use super::{ADMIN, ClientCredentials, ClientSecret, Principal, PrincipalKind, TokenScope};
 use crate::directory::{Directory, DirectoryError, DirectorySnapshot, Profile, RobotEntry, USER_ADMIN, UserEntry};
 use ground::workers::TaskScope;
@@ -250,7 +250,16 @@ impl Authenticator {
     #[expect(clippy::unused_self, reason = "none but an authenticator makes principals")]
     fn principal(&self, kind: PrincipalKind, name: &Arc<str>, credential: Credential) -> Principal {
         let via = ActorOrigin { credential, ..ActorOrigin::default() };
-        Principal { kind, name: Arc::clone(name), scopes: None, interactive: true, via, generation: 0, pass: None, delegation: None }
+        Principal {
+            kind,
+            name: Arc::clone(name),
+            scopes: None,
+            interactive: true,
+            via,
+            generation: 0,
+            pass: None,
+            delegation: None,
+        }
     }
 
     fn by_token(&self, token: &ClientSecret) -> Result<Principal, AuthError> {
@@ -346,7 +355,8 @@ impl Authenticator {
         }
         let issued_at = self.parts.clock.now();
         // A token ends with the key or trust that it was issued for.
-        let mark = principal.delegation.as_ref().map(|delegation| format!("/{}", delegation.mark())).unwrap_or_default();
+        let mark =
+            principal.delegation.as_ref().map(|delegation| format!("/{}", delegation.mark())).unwrap_or_default();
         let (account, generation) = self
             .parts
             .directory
@@ -381,11 +391,11 @@ impl Authenticator {
         self.parts.rules.token_ttl
     }
 
-    /// Begins a session of a browser for a person who showed a password; `None` for anyone else.
+    /// Begins a session of a browser for a person who showed a password or came from a provider; `None` for anyone else.
     #[must_use]
     pub fn begin_session(&self, principal: &Principal) -> Option<ClientSecret> {
         let PrincipalKind::User(id) = principal.kind else { return None };
-        let by_password = [Credential::Password, Credential::Directory, Credential::KeptPassword];
+        let by_password = [Credential::Password, Credential::Directory, Credential::KeptPassword, Credential::Provider];
         if !by_password.contains(&principal.via.credential) || !self.is_unchanged(principal) {
             return None;
         }

@@ -32,7 +32,8 @@ impl Delegation {
         let id = mark.split_once('.')?.0.parse().ok()?;
         let found = match account {
             PrincipalKind::User(user) => {
-                let key = book.access_key(book.user_by_id(user)?, id).filter(|key| key.expires > now)?;
+                let user = book.user_by_id(user).filter(|user| book.is_confirmed(user, now))?;
+                let key = book.access_key(user, id).filter(|key| key.expires > now)?;
                 Self::Key(id, Arc::clone(key))
             }
             PrincipalKind::Robot(_) => {

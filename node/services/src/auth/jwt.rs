@@ -117,7 +117,8 @@ impl<'t> Jwt<'t> {
     }
 
     pub(crate) fn parse(text: &'t str) -> Result<Self, JwtError> {
-        let object = |part: &str| serde_json::from_slice::<Map<String, Value>>(&URL_SAFE_NO_PAD.decode(part).ok()?).ok();
+        let object =
+            |part: &str| serde_json::from_slice::<Map<String, Value>>(&URL_SAFE_NO_PAD.decode(part).ok()?).ok();
         let read = || {
             let (signed, signature) = text.rsplit_once('.').filter(|_| text.len() <= MAX_TOKEN)?;
             let (header, claims) = signed.split_once('.')?;

@@ -6,9 +6,9 @@
 
 mod backoff;
 mod checked;
-pub mod ldap;
 mod delegation;
 pub(crate) mod jwt;
+pub mod ldap;
 mod line;
 pub mod outside;
 mod password;
@@ -28,6 +28,7 @@ use protocol::RepositoryName;
 use protocol::record::ScopeId;
 use protocol::record::governed::KeyAccess;
 
+pub(crate) use authenticator::delegated::{SHORTEST_KEY, new_access_key};
 pub use authenticator::{
     AuthError, AuthRules, Authenticator, CheckedCaller, IssuedToken, OpenAuth, ROBOT_PREFIX, full_name, robot_prefix,
     robot_secret_kept,
@@ -38,7 +39,6 @@ pub use password::{WeakPassword, check_rules, may_be_robot_secret};
 pub use scanner_pass::{ScannerPass, ScannerPasses};
 pub use scope::ScopeError;
 pub use workload::UnknownIssuerKeys;
-pub(crate) use authenticator::delegated::{SHORTEST_KEY, new_access_key};
 
 use crate::mesh::forward::VouchedPrincipal;
 use storage::meta::ActorOrigin;
@@ -274,7 +274,8 @@ impl Principal {
     /// Whether the credential shown leaves room for reading the catalog.
     #[must_use]
     pub fn scope_allows_catalog(&self) -> bool {
-        !self.is_limited_to_projects() && self.scopes.as_ref().is_none_or(|scopes| scopes.contains(&TokenScope::Catalog))
+        !self.is_limited_to_projects()
+            && self.scopes.as_ref().is_none_or(|scopes| scopes.contains(&TokenScope::Catalog))
     }
 
     /// Whether the credential shown leaves room for administration: tokens and keys for registry clients never do.

@@ -34,8 +34,13 @@ impl DirectorySnapshot {
 
     /// The keys of a person, also the expired ones.
     pub(crate) fn access_keys_of(&self, user: &UserEntry) -> impl Iterator<Item = (AccessKeyId, &Arc<AccessKey>)> {
-        let ([first, last], created) = ([0, u32::MAX].map(|number| AccessKeyId { user: user.is.id, number }), user.is.created);
-        self.access_keys.0.range(first..=last).filter(move |(_, key)| key.owner_created == created).map(|(id, key)| (*id, key))
+        let ([first, last], created) =
+            ([0, u32::MAX].map(|number| AccessKeyId { user: user.is.id, number }), user.is.created);
+        self.access_keys
+            .0
+            .range(first..=last)
+            .filter(move |(_, key)| key.owner_created == created)
+            .map(|(id, key)| (*id, key))
     }
 
     /// One key of a person.
@@ -48,12 +53,18 @@ impl DirectorySnapshot {
 impl DirectoryDraft<'_> {
     /// Adds a key to a person's, and returns its id. Expired keys go if they are in the way, and with `replaces` also a
     /// valid one of the same name.
-    pub(crate) fn create_access_key(&mut self, user: &UserEntry, key: AccessKey, replaces: bool) -> Result<u32, DirectoryError> {
+    pub(crate) fn create_access_key(
+        &mut self,
+        user: &UserEntry,
+        key: AccessKey,
+        replaces: bool,
+    ) -> Result<u32, DirectoryError> {
         let good = |c: char| c.is_ascii_alphanumeric() || "-_.@".contains(c);
         Wording { good, has: "letters, digits and - _ . @", ..Wording::name("a key's name", 64) }.check(&key.name)?;
         let (book, now, is_session) = (self.book, self.now, key.access == KeyAccess::Session);
         let alike = book.access_keys_of(user).filter(|(_, other)| (other.access == KeyAccess::Session) == is_session);
-        let (mut live, expired): (Vec<_>, Vec<_>) = alike.partition(|(_, other)| other.expires > now && !(replaces && other.name == key.name));
+        let (mut live, expired): (Vec<_>, Vec<_>) =
+            alike.partition(|(_, other)| other.expires > now && !(replaces && other.name == key.name));
         let is_crowded = live.len() + expired.len() >= MAX_KEYS;
         let mut ended: Vec<_> =
             expired.into_iter().filter(|(_, other)| is_session || is_crowded || other.name == key.name).collect();
@@ -63,7 +74,9 @@ impl DirectoryDraft<'_> {
         } else if live.iter().any(|(_, other)| other.name == key.name) {
             return Err(DirectoryError::Exists(format!("key {}", key.name)));
         } else if live.len() >= MAX_KEYS {
-            return Err(DirectoryError::Refused(format!("a person may have {MAX_KEYS} keys: delete another one first")));
+            return Err(DirectoryError::Refused(format!(
+                "a person may have {MAX_KEYS} keys: delete another one first"
+            )));
         }
         for (id, _) in ended {
             self.delete_access_key(user, id.number)?;

@@ -281,6 +281,11 @@ impl Directory {
         Act { actor: "portolan".into(), at: self.store.now(), request: request.into(), via: ActorOrigin::default() }
     }
 
+    /// What a source does. The audit log names it as the one who changed an account; no account has a slash in its name.
+    pub(crate) fn source_act(&self, source: protocol::record::governed::SourceId) -> Act {
+        Act { actor: self.read(|book| book.source_label(source)).into(), ..self.own_act("identity") }
+    }
+
     /// What a node governed, with a key for each of its projects to be made elsewhere: for what joins with what it has.
     ///
     /// # Errors

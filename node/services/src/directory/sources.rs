@@ -1,7 +1,7 @@
 //! The identity sources beside local accounts: their names, and whether they are in use. No state.
 
 use protocol::record::RecordKind;
-use protocol::record::governed::{LdapDirectory, OutsideGroupKey, SourceId};
+use protocol::record::governed::{LdapDirectory, OidcProvider, OutsideGroupKey, SourceId};
 use protocol::record::value::Value;
 
 use super::DirectoryError;
@@ -51,9 +51,22 @@ impl DirectorySnapshot {
         self.items().ids(RecordKind::LDAP_DIRECTORY, None).filter_map(|id| self.ldap_directory(id))
     }
 
+    /// One provider.
+    #[must_use]
+    pub fn oidc_provider(&self, id: u32) -> Option<&OidcProvider> {
+        let Value::OidcProvider(provider) = self.items().get(RecordKind::OIDC_PROVIDER, None, id)? else { return None };
+        (provider.id == id).then_some(provider)
+    }
+
+    /// All providers, by id.
+    pub fn oidc_providers(&self) -> impl Iterator<Item = &OidcProvider> {
+        self.items().ids(RecordKind::OIDC_PROVIDER, None).filter_map(|id| self.oidc_provider(id))
+    }
+
     /// All sources.
     pub fn source_ids(&self) -> impl Iterator<Item = SourceId> {
-        self.ldap_directories().map(|directory| SourceId::Ldap(directory.id))
+        let directories = self.ldap_directories().map(|directory| SourceId::Ldap(directory.id));
+        directories.chain(self.oidc_providers().map(|provider| SourceId::Oidc(provider.id)))
     }
 
     /// The name of a source, and whether it is disabled.
@@ -61,7 +74,7 @@ impl DirectorySnapshot {
     pub fn source_state(&self, source: SourceId) -> Option<(&str, bool)> {
         match source {
             SourceId::Ldap(id) => self.ldap_directory(id).map(|directory| (&*directory.name, directory.disabled)),
-            SourceId::Oidc(_) => None,
+            SourceId::Oidc(id) => self.oidc_provider(id).map(|provider| (&*provider.name, provider.disabled)),
         }
     }
 

@@ -79,6 +79,17 @@ impl Site {
         !here.is_in() || here.administers()
     }
 
+    /// Whether a person's access keys work here. As for passwords, but without the search for a role, which each request
+    /// would pay for: without one, a key gives nothing here.
+    #[must_use]
+    pub fn takes_keys_of(&self, book: &DirectorySnapshot, user: &crate::directory::UserEntry) -> bool {
+        let is_named = |sites| {
+            let roster = self.records().present();
+            roster.is_one_of(&roster.me(), sites)
+        };
+        book.login_at(user).map_or(!user.is.administrator, is_named) || self.takes_all_log_ins()
+    }
+
     /// Whether a person logs in here.
     #[must_use]
     pub fn takes_log_in(&self, book: &DirectorySnapshot, user: u32) -> bool {

@@ -13,6 +13,8 @@ use super::site::Site;
 
 /// What the exchange begins with.
 pub const HEAD: &[u8] = b"log-in/1";
+/// What the exchange begins with for a step of a log-in at a provider. `registry::oidc` knows what its bytes mean.
+pub const PROVIDER_HEAD: &[u8] = b"provider-log-in/1";
 
 /// The longest question or answer.
 const MAX_MESSAGE: usize = 40 * 1024;
@@ -35,8 +37,13 @@ impl Site {
     /// # Errors
     /// What went wrong with the link. A site of version 0.2 closes the exchange.
     pub async fn ask_about_login(&self, authority: NodeKey, question: Vec<u8>) -> io::Result<Vec<u8>> {
+        self.ask_under(HEAD, authority, question).await
+    }
+
+    /// The same, in the exchange with this head.
+    pub(crate) async fn ask_under(&self, head: &[u8], authority: NodeKey, question: Vec<u8>) -> io::Result<Vec<u8>> {
         let member = self.member().ok_or(io::ErrorKind::NotConnected)?;
-        let (mut send, mut recv) = member.open(authority, HEAD).await?;
+        let (mut send, mut recv) = member.open(authority, head).await?;
         recv.allow(2 * MAX_MESSAGE as u64);
         send.send(question.into()).await.map_err(io::Error::other)?;
         send.finish().await.map_err(io::Error::other)?;

@@ -55,6 +55,8 @@ pub struct Exchanges {
     pub logins: Arc<dyn LoginChecks>,
     /// What reports on replication policies.
     pub placement: Arc<dyn PlacementReports>,
+    /// What carries out the steps of log-ins at providers.
+    pub provider_logins: Arc<dyn LoginChecks>,
     /// What reports on pulls.
     pub pulls: Arc<dyn PullReports>,
     /// What answers requests that peers hand on.
@@ -83,6 +85,9 @@ impl Services for SiteServices {
             }
             if exchange.head == keep::HEAD {
                 return Box::pin(async move { keep::serve(&*more.keeper, &self.site, peer, exchange).await });
+            }
+            if exchange.head == logins::PROVIDER_HEAD {
+                return Box::pin(logins::serve(Arc::clone(&more.provider_logins), peer, exchange));
             }
             if exchange.head == PLACEMENT_HEAD {
                 return Box::pin(async move { more.placement.serve(peer, exchange).await });

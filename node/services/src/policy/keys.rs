@@ -26,7 +26,8 @@ impl KeyPermit {
     /// The id of the account, unless its log-ins were ended since: a key must not outlive the password that asked for it.
     pub(crate) fn owner(&self, book: &DirectorySnapshot) -> Result<u32, DirectoryError> {
         let user = book.user_by_id(self.user).filter(|user| user.stamp() == self.stamp);
-        user.map(|user| user.is.id).ok_or_else(|| DirectoryError::Refused("the account has changed: log in again".into()))
+        user.map(|user| user.is.id)
+            .ok_or_else(|| DirectoryError::Refused("the account has changed: log in again".into()))
     }
 }
 
@@ -42,8 +43,12 @@ impl Gate {
         }
         let stamp = match principal.kind() {
             PrincipalKind::User(id) if id == user => Some(principal.account_stamp()),
-            PrincipalKind::Operator if user == USER_ADMIN => self.directory.read(|book| Some(book.user_by_id(user)?.stamp())),
-            PrincipalKind::User(_) | PrincipalKind::Operator | PrincipalKind::Robot(_) | PrincipalKind::Anonymous => None,
+            PrincipalKind::Operator if user == USER_ADMIN => {
+                self.directory.read(|book| Some(book.user_by_id(user)?.stamp()))
+            }
+            PrincipalKind::User(_) | PrincipalKind::Operator | PrincipalKind::Robot(_) | PrincipalKind::Anonymous => {
+                None
+            }
         };
         let is_in_person = principal.via().credential != Credential::Site
             && principal.key_access().is_none_or(|access| access == KeyAccess::Session);

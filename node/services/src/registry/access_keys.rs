@@ -41,7 +41,9 @@ fn account(book: &DirectorySnapshot, user: u32) -> Result<&UserEntry, DirectoryE
 fn read_access(word: Option<&str>) -> Result<KeyAccess, DirectoryError> {
     let Some(word) = word else { return Ok(KeyAccess::Push) };
     let found = WORDS.iter().find(|(access, known)| *access < KeyAccess::Session && known.eq_ignore_ascii_case(word));
-    found.map(|(access, _)| *access).ok_or_else(|| invalid(format!("access must be pull, push, delete or api, not {word:?}")))
+    found
+        .map(|(access, _)| *access)
+        .ok_or_else(|| invalid(format!("access must be pull, push, delete or api, not {word:?}")))
 }
 
 fn read_life(text: Option<&str>) -> Result<Duration, DirectoryError> {
@@ -65,8 +67,11 @@ fn read_projects(
     }
     let scope = |name: &String| {
         let project = name.parse().ok().and_then(|name| book.project(&name));
-        let known = project.filter(|it| rights::knows_of(book, PrincipalKind::User(owner), it) && may_name(Some(&it.scope)));
-        known.map(|it| it.scope).ok_or_else(|| invalid(format!("there is no project {name:?} that this account can see")))
+        let known =
+            project.filter(|it| rights::knows_of(book, PrincipalKind::User(owner), it) && may_name(Some(&it.scope)));
+        known
+            .map(|it| it.scope)
+            .ok_or_else(|| invalid(format!("there is no project {name:?} that this account can see")))
     };
     names.iter().map(scope).collect()
 }
@@ -101,7 +106,11 @@ impl Registry {
     ///
     /// # Errors
     /// [`DirectoryError::Absent`].
-    pub fn access_keys(&self, permit: &PersonPermit, may_name: MayName<'_>) -> Result<Vec<AccessKeyInfo>, DirectoryError> {
+    pub fn access_keys(
+        &self,
+        permit: &PersonPermit,
+        may_name: MayName<'_>,
+    ) -> Result<Vec<AccessKeyInfo>, DirectoryError> {
         self.directory.read(|book| {
             let project = |scope: &ScopeId| {
                 let project = book.project_of(scope).filter(|_| may_name(Some(scope)));
@@ -148,7 +157,12 @@ impl Registry {
     ///
     /// # Errors
     /// [`DirectoryError`].
-    pub async fn delete_access_key(&self, permit: &PersonPermit, id: u32, request: &Arc<str>) -> Result<(), DirectoryError> {
+    pub async fn delete_access_key(
+        &self,
+        permit: &PersonPermit,
+        id: u32,
+        request: &Arc<str>,
+    ) -> Result<(), DirectoryError> {
         let delete = |draft: &mut DirectoryDraft<'_>| draft.delete_access_key(account(draft.book, permit.user())?, id);
         self.directory.change(&self.act(permit.actor(), request), delete).await
     }
@@ -164,7 +178,12 @@ impl Registry {
     ///
     /// # Errors
     /// [`DirectoryError`].
-    pub async fn set_cli_secret(&self, permit: &KeyPermit, secret: ClientSecret, request: &Arc<str>) -> Result<(), DirectoryError> {
+    pub async fn set_cli_secret(
+        &self,
+        permit: &KeyPermit,
+        secret: ClientSecret,
+        request: &Arc<str>,
+    ) -> Result<(), DirectoryError> {
         let key = NewKey { name: CLI_SECRET.into(), access: KeyAccess::Delete, life: DAY * MOST_DAYS, secret };
         let replace = |draft: &mut DirectoryDraft<'_>| {
             let owner = permit.owner(draft.book)?;

@@ -62,7 +62,8 @@ impl Registry {
             return;
         }
         for (origin, trusts) in origins {
-            let (now, last) = (self.clock.monotonic(), self.key_fetches.all().get(&origin).cloned().unwrap_or_default());
+            let (now, last) =
+                (self.clock.monotonic(), self.key_fetches.all().get(&origin).cloned().unwrap_or_default());
             let may_hurry = last.for_unknown_key.is_none_or(|at| now >= at + AGAIN);
             let hurries = may_hurry && trusts.iter().filter(|id| unknown.take(**id)).count() > 0;
             let pause = if last.failure.is_some() { AGAIN } else { EVERY };
@@ -71,7 +72,11 @@ impl Registry {
             }
             let failure = Box::pin(self.fetch_keys_of(&origin)).await.err();
             if let Some(why) = failure.as_ref().filter(|_| failure != last.failure) {
-                tracing::warn!(issuer = origin.0, why, "the keys of an issuer were not fetched; the known ones stay valid");
+                tracing::warn!(
+                    issuer = origin.0,
+                    why,
+                    "the keys of an issuer were not fetched; the known ones stay valid"
+                );
             }
             let for_unknown_key = if hurries { Some(now) } else { last.for_unknown_key };
             self.key_fetches.all().insert(origin, LastFetch { at: now, for_unknown_key, failure, trusts });
@@ -114,7 +119,8 @@ impl Registry {
                 let outcome = workload::admit(book, trust, &token, self.now());
                 admitting.extend(outcome.as_ref().ok().map(|robot| (trust, *robot)));
                 let accepts = outcome.is_ok();
-                let reason = outcome.map_or_else(|why| why.to_string(), |robot| format!("it logs in as {}", full_name(book, robot)));
+                let reason = outcome
+                    .map_or_else(|why| why.to_string(), |robot| format!("it logs in as {}", full_name(book, robot)));
                 trusts.push(WorkloadVerdict { name: trust.name.clone(), accepts, reason });
             }
             let robot = workload::preferred(book, admitting, "").map(|(_, robot)| full_name(book, robot));

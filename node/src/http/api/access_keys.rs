@@ -64,7 +64,9 @@ pub(super) async fn set_cli_secret(ask: &mut Ask<'_>) -> Result<Response, Error>
     let account = person(ask, None)?;
     let asked: CliSecretReq = ask.read().await?;
     if !ask.call.registry().has_cli_secret(&account) {
-        return Err(error::precondition("only people of an OIDC provider have a CLI secret: use the password, or an access key"));
+        return Err(error::precondition(
+            "only people of an OIDC provider have a CLI secret: use the password, or an access key",
+        ));
     }
     let secret = ClientSecret::new(asked.secret.unwrap_or_default().reveal());
     ask.call.registry().set_cli_secret(&permit(ask)?, secret, &ask.call.id).await?;

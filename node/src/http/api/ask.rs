@@ -52,7 +52,7 @@ impl<'a> Ask<'a> {
         let access = match matched.route.need {
             Need::Nothing | Need::Handler => Access::Open,
             Need::LoggedIn if call.principal.is_anonymous() || !call.principal.scope_allows_administration() => {
-                return Err(unauthorized());
+                return Err(unauthorized(call));
             }
             Need::LoggedIn => Access::LoggedIn,
             Need::Administrator => Access::Administrator(
@@ -155,7 +155,7 @@ impl<'a> Ask<'a> {
     /// 401.
     pub(crate) fn logged_in(&self) -> Result<&Principal, Error> {
         if self.call.principal.is_anonymous() || !self.call.principal.scope_allows_administration() {
-            return Err(unauthorized());
+            return Err(unauthorized(self.call));
         }
         Ok(&self.call.principal)
     }
@@ -254,15 +254,19 @@ fn project(call: &Call, matched: &Matched, permission: Permission) -> Result<Pro
     permit.map_err(|denied| lacks(call, denied, permission))
 }
 
-fn unauthorized() -> Error {
-    Error::unauthorized(Challenge::administration(), "log in first: this request needs an account")
+fn unauthorized(call: &Call) -> Error {
+    let why = match call.principal.key_access() {
+        Some(_) => "this access key is for registry clients: the API needs a key with the access `api`",
+        None => "log in first: this request needs an account",
+    };
+    Error::unauthorized(Challenge::administration(), why)
 }
 
 pub(in crate::http) fn refused(call: &Call, denied: crate::policy::AccessDenial) -> Error {
     use crate::policy::AccessDenial;
     match denied {
-        AccessDenial::Challenge => unauthorized(),
-        AccessDenial::Forbidden if call.principal.is_anonymous() => unauthorized(),
+        AccessDenial::Challenge => unauthorized(call),
+        AccessDenial::Forbidden if call.principal.is_anonymous() => unauthorized(call),
         AccessDenial::Forbidden => error::forbidden(),
         AccessDenial::Absent => error::not_found("project"),
     }

@@ -4,10 +4,9 @@
 //! [`dispatch`] authenticates the caller and obtains the permit that the route table requires, then calls the handler
 //! with that permit. Nothing here keeps state.
 
-mod ask;
-mod audit;
 mod access_keys;
-mod oidc;
+pub(super) mod ask;
+mod audit;
 mod bundle;
 pub(in crate::http) mod changes;
 mod content;
@@ -27,6 +26,7 @@ mod job_service;
 mod jobs;
 pub(in crate::http) mod live;
 mod mesh;
+mod oidc;
 mod overview;
 use wire as model;
 mod node;

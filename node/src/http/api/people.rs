@@ -4,8 +4,8 @@ pub(super) mod groups;
 
 use super::ask::Ask;
 use super::model::people::{
-    PasswordReq, PermissionPair, RobotsLeft, UserCreationReq, UserDisabledFlag, UserLoginAt, UserProfile,
-    UserResp, UserSearchRespItem, UserSysAdminFlag,
+    PasswordReq, PermissionPair, RobotsLeft, UserCreationReq, UserDisabledFlag, UserLoginAt, UserProfile, UserResp,
+    UserSearchRespItem, UserSysAdminFlag,
 };
 use super::model::{Hidden, time};
 use super::q::{Field, ListQuery, flag, has_piece};

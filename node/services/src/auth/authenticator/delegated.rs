@@ -68,7 +68,9 @@ impl Authenticator {
             let user = live_user(book, book.person_called(name)?.is.id)?;
             let (id, key) = book.access_keys_of(user).find(|(_, key)| key.secret.ct_eq(&shown).into())?;
             let delegation = Some(Delegation::Key(id.number, key.clone()));
-            (key.expires > now).then(|| Principal { delegation, ..self.person(user, Credential::AccessKey) })
+            let is_here = self.site().is_none_or(|site| site.takes_keys_of(book, user));
+            (key.expires > now && book.is_confirmed(user, now) && is_here)
+                .then(|| Principal { delegation, ..self.person(user, Credential::AccessKey) })
         })
     }
 
@@ -91,6 +93,14 @@ impl Authenticator {
             let (trust, robot) = workload::preferred(book, admitting, name)?;
             let delegation = Some(Delegation::Workload(trust.id, trust.updated));
             Some(Principal { delegation, ..self.robot(book, robot, Credential::Workload) })
+        })
+    }
+
+    /// The person whom an authority admitted after a log-in at a provider, if the account is still the same.
+    pub(crate) fn by_provider(&self, user: u32, stamp: u64) -> Option<Principal> {
+        self.parts.directory.read(|book| {
+            let user = live_user(book, user).filter(|user| user.stamp() == stamp && user.is.outside.is_some())?;
+            Some(self.person(user, Credential::Provider))
         })
     }
 

@@ -157,10 +157,13 @@ impl Authenticator {
         refuse.await
     }
 
-    /// The audit log names the source as the one who changed an account. No account has a slash in its name.
+    /// This node's site, once it is known.
+    pub(super) fn site(&self) -> Option<&Site> {
+        self.outside.as_ref().map(|reach| &*reach.site)
+    }
+
     fn source_act(&self, source: SourceId) -> storage::meta::Act {
-        let actor = self.parts.directory.read(|book| book.source_label(source)).into();
-        storage::meta::Act { actor, ..self.parts.directory.own_act("identity") }
+        self.parts.directory.source_act(source)
     }
 }
 

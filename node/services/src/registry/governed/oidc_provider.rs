@@ -108,7 +108,9 @@ impl GovernedResource for OidcProviderKind {
         change: |context| match context.change.client_secret.as_ref().map(Hidden::reveal) {
             None | Some(SECRET_MASK) => Ok(SecretChange::Keep),
             Some("") => Ok(SecretChange::Remove),
-            Some(secret) => Wording::name("client_secret", 4096).check(secret).map(|()| SecretChange::Set(secret.into())),
+            Some(secret) => {
+                Wording::name("client_secret", 4096).check(secret).map(|()| SecretChange::Set(secret.into()))
+            }
         },
     });
     const WRITES_UNCHANGED: bool = false;
@@ -154,7 +156,11 @@ impl GovernedResource for OidcProviderKind {
         book.source_in_use(SourceId::Oidc(provider.id), provider.disabled)
     }
 
-    async fn show(registry: &Registry, provider: &OidcProvider, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {
+    async fn show(
+        registry: &Registry,
+        provider: &OidcProvider,
+        _: Option<u32>,
+    ) -> Result<Self::Answer, DirectoryError> {
         let has_secret = registry.client_secret(provider).await?.is_some();
         let provider = provider.clone();
         Ok(OidcProviderInfo {
@@ -201,7 +207,10 @@ impl GovernedResource for OidcProviderKind {
 
 impl Registry {
     /// This node's client secret for a provider.
-    pub(in crate::registry) async fn client_secret(&self, provider: &OidcProvider) -> Result<Option<String>, DirectoryError> {
+    pub(in crate::registry) async fn client_secret(
+        &self,
+        provider: &OidcProvider,
+    ) -> Result<Option<String>, DirectoryError> {
         Ok(secret_of::<OidcProviderKind>(&self.store, provider).await?.and_then(|bytes| String::from_utf8(bytes).ok()))
     }
 }
@@ -228,14 +237,18 @@ fn check(provider: &OidcProvider) -> Result<(), DirectoryError> {
     optional("groups_claim", 255).check(&provider.groups_claim)?;
     group_filter(provider).map_err(|why| invalid(format!("group_filter: {why}")))?;
     if provider.admin_groups.len().max(provider.parameters.len()) > MAX_LISTED {
-        return Err(invalid(format!("a provider may have at most {MAX_LISTED} admin_groups and {MAX_LISTED} parameters")));
+        return Err(invalid(format!(
+            "a provider may have at most {MAX_LISTED} admin_groups and {MAX_LISTED} parameters"
+        )));
     }
     provider.admin_groups.iter().try_for_each(|group| Wording::name("an admin group", 512).check(group))?;
     provider.parameters.iter().try_for_each(|parameter| {
         Wording::name("a parameter", 512).check(parameter)?;
         match parameter.split_once('=') {
             None | Some(("", _)) => Err(invalid(format!("write a parameter as NAME=VALUE, not {parameter:?}"))),
-            Some((name, _)) if OWN_PARAMETERS.contains(&name) => Err(invalid(format!("Portolan sets the parameter {name} itself"))),
+            Some((name, _)) if OWN_PARAMETERS.contains(&name) => {
+                Err(invalid(format!("Portolan sets the parameter {name} itself")))
+            }
             Some(_) => Ok(()),
         }
     })

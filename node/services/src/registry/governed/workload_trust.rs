@@ -105,7 +105,11 @@ impl GovernedResource for WorkloadTrustKind {
         KeySet::parse(&trust.keys).map(drop).map_err(|why| invalid(format!("keys can't be used: {why}")))
     }
 
-    fn check(context: &ItemContext<'_>, old: Option<&WorkloadTrust>, new: &WorkloadTrust) -> Result<(), DirectoryError> {
+    fn check(
+        context: &ItemContext<'_>,
+        old: Option<&WorkloadTrust>,
+        new: &WorkloadTrust,
+    ) -> Result<(), DirectoryError> {
         let (book, robot) = (context.book, &new.robot);
         let is_new_robot = old.is_none_or(|old| old.robot != *robot);
         if book.scope_of_trust(new).is_none() || (is_new_robot && !new.disabled && book.robot_of(robot).is_none()) {
@@ -131,8 +135,9 @@ impl GovernedResource for WorkloadTrustKind {
         });
         let status = ready.map_or_else(|refusal| refusal.to_string(), |()| "ready".to_owned());
         let failure = registry.key_fetch_failure(trust).map(|why| format!("; the last fetch of keys failed: {why}"));
-        let WorkloadTrust { id, name, description, disabled, issuer, audience, claims, robot, keys, certificates, .. } =
-            trust.clone();
+        let WorkloadTrust {
+            id, name, description, disabled, issuer, audience, claims, robot, keys, certificates, ..
+        } = trust.clone();
         Ok(WorkloadTrustInfo {
             id,
             name,
@@ -181,10 +186,14 @@ fn check_claims(trust: &WorkloadTrust) -> Result<(), DirectoryError> {
         let parts = claim.split_once('=').filter(|(name, value)| !name.is_empty() && !value.is_empty());
         let (name, value) = parts.ok_or_else(|| invalid(format!("write a claim as NAME=VALUE, not {claim:?}")))?;
         if COMMON_CLAIMS.contains(&name) {
-            return Err(invalid(format!("the claim {name} identifies no workload: name one such as sub or repository_id")));
+            return Err(invalid(format!(
+                "the claim {name} identifies no workload: name one such as sub or repository_id"
+            )));
         }
         if value.contains('*') {
-            return Err(invalid(format!("claims match exactly, so the * in {claim:?} is no wildcard: name narrower claims")));
+            return Err(invalid(format!(
+                "claims match exactly, so the * in {claim:?} is no wildcard: name narrower claims"
+            )));
         }
     }
     Ok(())

@@ -2,7 +2,8 @@
 
 use super::Mirror;
 use crate::proxy::{
-    AddressBlock, LogConnection, ReceiverUrl, RemoteOrigin, Trust, UpstreamClient, UpstreamError, UpstreamTerms, WebhookClient,
+    AddressBlock, LogConnection, ReceiverUrl, RemoteOrigin, Trust, UpstreamClient, UpstreamError, UpstreamTerms,
+    WebhookClient,
 };
 
 impl Mirror {

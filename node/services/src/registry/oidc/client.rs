@@ -61,15 +61,15 @@ pub(super) struct ProviderClient<'r> {
 }
 
 impl Registry {
-    /// The client of a provider, if this site can be one. With `anew`, the provider is asked for its description.
-    pub(super) async fn provider_client(&self, provider: OidcProvider, anew: bool) -> Result<ProviderClient<'_>, OidcError> {
+    /// The client of a provider, if this site can be one.
+    pub(super) async fn provider_client(&self, provider: OidcProvider) -> Result<ProviderClient<'_>, OidcError> {
         let secret = if provider.public_client { None } else { self.client_secret(&provider).await? };
         if !self.directory.may_govern() || (secret.is_none() && !provider.public_client) {
             return Err(OidcError::NoSecret(provider.name));
         }
         let known = self.oidc.described.lock().unwrap_or_else(PoisonError::into_inner).get(&provider.id).cloned();
         let described = match known {
-            Some(known) if !anew && known.provider == provider && self.clock.monotonic() < known.at + KEPT => known,
+            Some(known) if known.provider == provider && self.clock.monotonic() < known.at + KEPT => known,
             Some(_) | None => self.describe_provider(&provider).await?,
         };
         Ok(ProviderClient { registry: self, provider, secret, described })
@@ -78,7 +78,8 @@ impl Registry {
     pub(super) async fn describe_provider(&self, provider: &OidcProvider) -> Result<Arc<Described>, IssuerError> {
         let http = IssuerClient::new(&provider.issuer, &provider.certificates, provider.insecure);
         let (discovery, keys) = Box::pin(http.discover(self)).await?;
-        let described = Arc::new(Described { provider: provider.clone(), at: self.clock.monotonic(), http, discovery, keys });
+        let described =
+            Arc::new(Described { provider: provider.clone(), at: self.clock.monotonic(), http, discovery, keys });
         self.oidc.described.lock().unwrap_or_else(PoisonError::into_inner).insert(provider.id, Arc::clone(&described));
         Ok(described)
     }
@@ -95,7 +96,8 @@ impl ProviderClient<'_> {
         let mut scopes: Vec<&str> = self.provider.scopes.split([',', ' ']).filter(|scope| !scope.is_empty()).collect();
         if scopes.is_empty() {
             let offered = self.described.discovery.scopes_supported.as_ref();
-            let is_offered = |scope: &&str| offered.map_or(*scope != "groups", |all| all.iter().any(|one| one == scope));
+            let is_offered =
+                |scope: &&str| offered.map_or(*scope != "groups", |all| all.iter().any(|one| one == scope));
             scopes.extend(USUAL_SCOPES.into_iter().filter(is_offered));
         }
         scopes.retain(|scope| *scope != "openid");
@@ -122,7 +124,12 @@ impl ProviderClient<'_> {
         methods.map(|methods| methods.iter().any(|one| one == method))
     }
 
-    async fn post(&self, url: &str, pairs: &[(&str, &str)], secret_in_form: bool) -> Result<Result<Value, Denial>, IssuerError> {
+    async fn post(
+        &self,
+        url: &str,
+        pairs: &[(&str, &str)],
+        secret_in_form: bool,
+    ) -> Result<Result<Value, Denial>, IssuerError> {
         let (id, secret) = (self.provider.client_id.as_str(), self.secret.as_deref());
         let basic = |secret| format!("Basic {}", STANDARD.encode(format!("{}:{}", escaped(id), escaped(secret))));
         let login = secret.filter(|_| !secret_in_form).map(basic);
@@ -133,9 +140,10 @@ impl ProviderClient<'_> {
         let is_final = !status.is_server_error() && status != StatusCode::TOO_MANY_REQUESTS;
         let said = |text: &str| quoted(&secret.map_or_else(|| text.to_owned(), |secret| text.replace(secret, "*****")));
         match body["error"].as_str() {
-            Some(code) if is_final || code == "slow_down" => {
-                Ok(Err(Denial { code: said(code), description: said(body["error_description"].as_str().unwrap_or_default()) }))
-            }
+            Some(code) if is_final || code == "slow_down" => Ok(Err(Denial {
+                code: said(code),
+                description: said(body["error_description"].as_str().unwrap_or_default()),
+            })),
             None if status == StatusCode::OK && body.is_object() => Ok(Ok(body)),
             Some(_) | None => Err(IssuerError(format!("{} answered {status}", quoted(url)))),
         }
@@ -148,19 +156,24 @@ impl ProviderClient<'_> {
         let verify = |by: &Described| token.verify(&by.keys, &by.discovery.issuer, client, self.registry.now());
         match verify(&self.described) {
             // The provider has turned its keys over. Only it can cause this, so the fetch needs no limit.
-            Err(JwtError::UnknownKey(_) | JwtError::Signature) => verify(&*self.registry.describe_provider(&self.provider).await?),
+            Err(JwtError::UnknownKey(_) | JwtError::Signature) => {
+                verify(&*self.registry.describe_provider(&self.provider).await?)
+            }
             outcome => outcome,
         }
         .map_err(refused)?;
         match token.claims.text("azp") {
-            Some(party) if party != client => Err(refused(JwtError::Audience { found: quoted(party), wanted: client.clone() })),
+            Some(party) if party != client => {
+                Err(refused(JwtError::Audience { found: quoted(party), wanted: client.clone() }))
+            }
             Some(_) | None => Ok(token.claims),
         }
     }
 
     /// What the provider tells about the bearer of an access token; `None` if it tells nothing for this token.
     pub(super) async fn user_info(&self, granted: &Value) -> Result<Option<JwtClaims>, IssuerError> {
-        let (Some(url), Some(token)) = (&self.described.discovery.userinfo_endpoint, granted["access_token"].as_str()) else {
+        let (Some(url), Some(token)) = (&self.described.discovery.userinfo_endpoint, granted["access_token"].as_str())
+        else {
             return Ok(None);
         };
         match self.described.http.send(self.registry, url, Some(format!("Bearer {token}")), None).await? {

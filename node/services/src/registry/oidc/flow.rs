@@ -84,7 +84,8 @@ impl Registry {
     /// The id of the provider with this name; without a name, of the only one.
     fn provider_called(&self, name: &str) -> Result<u32, OidcError> {
         let is_meant = |provider: &&OidcProvider| name.is_empty() || provider.name.eq_ignore_ascii_case(name);
-        match self.directory.read(|book| open_providers(book).filter(is_meant).map(|it| it.id).collect::<Vec<_>>())[..] {
+        match self.directory.read(|book| open_providers(book).filter(is_meant).map(|it| it.id).collect::<Vec<_>>())[..]
+        {
             [id] => Ok(id),
             _ => Err(OidcError::Absent(crate::auth::jwt::quoted(name))),
         }
@@ -94,12 +95,19 @@ impl Registry {
     ///
     /// # Errors
     /// [`OidcError`].
-    pub async fn begin_browser_login(&self, provider: &str, base: &str, party: Party) -> Result<(BrowserLogin, String), OidcError> {
+    pub async fn begin_browser_login(
+        &self,
+        provider: &str,
+        base: &str,
+        party: Party,
+    ) -> Result<(BrowserLogin, String), OidcError> {
         let (provider, mut random) = (self.provider_called(provider)?, [0; 32]);
         self.entropy.fill(&mut random);
         let seed = URL_SAFE_NO_PAD.encode(random);
         let step = LoginStep::Begin { seed: seed.as_str().into(), redirect_uri: format!("{base}{CALLBACK_PATH}") };
-        let StepOutcome::Redirect(url) = self.login_step(provider, &step, party).await? else { return Err(unexpected()) };
+        let StepOutcome::Redirect(url) = self.login_step(provider, &step, party).await? else {
+            return Err(unexpected());
+        };
         Ok((BrowserLogin { provider, seed: ClientSecret::new(seed) }, url))
     }
 
@@ -128,7 +136,11 @@ impl Registry {
             return Err(unexpected());
         };
         let principal = self.await_admission(auth, &admission).await?;
-        Ok(ProviderLogin { principal, key: admission.key.map(|key| ClientSecret::new(key.secret)), warning: admission.warning })
+        Ok(ProviderLogin {
+            principal,
+            key: admission.key.map(|key| ClientSecret::new(key.secret)),
+            warning: admission.warning,
+        })
     }
 
     /// Begins a log-in of the command line.

@@ -126,10 +126,14 @@ impl IssuerClient {
     pub(in crate::registry) async fn discover(&self, registry: &Registry) -> Result<(Discovery, KeySet), IssuerError> {
         let issuer = self.issuer.trim_end_matches('/');
         let described = self.get(registry, &format!("{issuer}{DISCOVERY}"), None).await?;
-        let discovery: Discovery = serde_json::from_value(described)
-            .map_err(|error| IssuerError(format!("{issuer}{DISCOVERY} describes no issuer: {}", quoted(&error.to_string()))))?;
+        let discovery: Discovery = serde_json::from_value(described).map_err(|error| {
+            IssuerError(format!("{issuer}{DISCOVERY} describes no issuer: {}", quoted(&error.to_string())))
+        })?;
         if discovery.issuer.trim_end_matches('/') != issuer {
-            return Err(IssuerError(format!("{issuer} calls itself {:?}: use that as the issuer", quoted(&discovery.issuer))));
+            return Err(IssuerError(format!(
+                "{issuer} calls itself {:?}: use that as the issuer",
+                quoted(&discovery.issuer)
+            )));
         }
         // Browsers are sent to these.
         for url in discovery.authorization_endpoint.iter().chain(&discovery.end_session_endpoint) {
@@ -146,7 +150,12 @@ impl IssuerClient {
     }
 
     /// A JSON object that is answered with 200.
-    pub(super) async fn get(&self, registry: &Registry, url: &str, login: Option<String>) -> Result<Value, IssuerError> {
+    pub(super) async fn get(
+        &self,
+        registry: &Registry,
+        url: &str,
+        login: Option<String>,
+    ) -> Result<Value, IssuerError> {
         match self.send(registry, url, login, None).await? {
             (StatusCode::OK, body) if body.is_object() => Ok(body),
             (StatusCode::OK, _) => Err(IssuerError(format!("{} answered with no JSON object", quoted(url)))),
@@ -202,7 +211,9 @@ pub(super) fn form<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> S
 /// A text as one value of a form.
 pub(super) fn escaped(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    text.bytes().map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
+    text.bytes()
+        .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
+        .collect()
 }
 
 /// A URL with more parameters.

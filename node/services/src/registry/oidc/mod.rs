@@ -6,6 +6,7 @@
 mod check;
 mod client;
 mod flow;
+pub(super) mod harbor;
 pub(super) mod issuer;
 pub(super) mod person;
 mod refresh;

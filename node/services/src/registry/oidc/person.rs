@@ -22,7 +22,9 @@ pub(super) struct DescribedPerson {
 /// The filter of a provider's groups. As in Harbor, a match anywhere in a name is enough.
 pub(in crate::registry) fn group_filter(provider: &OidcProvider) -> Result<Option<Expression>, String> {
     let text = &provider.group_filter;
-    (!text.is_empty()).then(|| Expression::read(text).and_then(|_| Expression::read(&format!(".*(?:{text}).*")))).transpose()
+    (!text.is_empty())
+        .then(|| Expression::read(text).and_then(|_| Expression::read(&format!(".*(?:{text}).*"))))
+        .transpose()
 }
 
 pub(super) fn groups_claim(provider: &OidcProvider) -> &str {
@@ -90,7 +92,9 @@ impl ProviderClient<'_> {
         let is_complete = user_name(provider, &claims).is_some() && claims.get(groups_claim(provider)).is_some();
         if !is_complete && let Some(more) = self.user_info(granted).await? {
             if more.text("sub") != claims.text("sub") {
-                return Err(OidcError::Refused("the provider's ID token and user information name different people".into()));
+                return Err(OidcError::Refused(
+                    "the provider's ID token and user information name different people".into(),
+                ));
             }
             for (name, value) in more.0 {
                 claims.0.entry(name).or_insert(value);

@@ -14,6 +14,7 @@ use super::client::{Denial, ProviderClient};
 use crate::auth::jwt::JwtClaims;
 use crate::directory::{DirectoryDraft, DirectoryError, OutsidePerson, UserEntry};
 use crate::registry::Registry;
+use ground::workers::TaskScope;
 use storage::secrets::SecretSlot;
 
 const PURPOSE: &str = "oidc-refresh";
@@ -26,6 +27,9 @@ const FAILURES: u32 = 3;
 /// The longest ID token that is kept; it has to fit into the URL of a log-out.
 const MAX_HINT: usize = 6 * 1024;
 
+/// The most bytes of group names that are kept for `portolan identity test`.
+const MAX_GROUP_BYTES: usize = 64 * 1024;
+
 /// The ids of a provider and of an account.
 type Holder = (u32, u32);
 
@@ -37,20 +41,33 @@ struct KeptGrant {
     /// When the refresh token runs out by itself, if the provider says so.
     runs_out: Option<Timestamp>,
     id_token: Option<String>,
+    /// The names of the person's groups, which records hold only as hashes.
+    groups: Vec<String>,
     received: Timestamp,
 }
 
 impl KeptGrant {
     /// Tokens that a grant leaves out stay as they were.
     fn after(old: Option<Self>, subject: &str, granted: &Value, now: Timestamp) -> Self {
-        let (text, old) = (|name: &str| granted[name].as_str().map(str::to_owned), old.filter(|old| old.subject == subject));
+        let (text, old) =
+            (|name: &str| granted[name].as_str().map(str::to_owned), old.filter(|old| old.subject == subject));
         let life = granted["refresh_expires_in"].as_u64().filter(|seconds| (1..1 << 32).contains(seconds));
         let (refresh_token, runs_out) = match (text("refresh_token"), &old) {
             (None, Some(old)) => (old.refresh_token.clone(), old.runs_out),
             (token, _) => (token, life.map(|seconds| now.plus(Duration::from_secs(seconds)))),
         };
+        let groups = old.as_ref().map(|old| old.groups.clone()).unwrap_or_default();
         let id_token = text("id_token").or_else(|| old?.id_token).filter(|token| token.len() <= MAX_HINT);
-        Self { subject: subject.to_owned(), refresh_token, runs_out, id_token, received: now }
+        Self { subject: subject.to_owned(), refresh_token, runs_out, id_token, groups, received: now }
+    }
+
+    fn with_groups(self, person: &OutsidePerson) -> Self {
+        let mut bytes = 0;
+        let fits = |group: &&String| {
+            bytes += group.len() + 3;
+            bytes <= MAX_GROUP_BYTES
+        };
+        Self { groups: person.groups.iter().take_while(fits).cloned().collect(), ..self }
     }
 }
 
@@ -80,7 +97,7 @@ fn bound_slot(provider: &OidcProvider, user: u32) -> SecretSlot {
     slot((provider.id, user)).bound_to(format!("token of {user} for {issuer} as {}", provider.client_id))
 }
 
-fn period(provider: &OidcProvider) -> Duration {
+pub(super) fn period(provider: &OidcProvider) -> Duration {
     if provider.refresh == 0 { EVERY } else { Duration::from_secs(provider.refresh) }
 }
 
@@ -92,7 +109,12 @@ fn is_refusal(denial: &Denial) -> bool {
 
 impl Registry {
     async fn kept_grant(&self, provider: &OidcProvider, user: u32) -> Result<Option<KeptGrant>, DirectoryError> {
-        Ok(self.store.secrets().get(&bound_slot(provider, user)).await?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+        Ok(self
+            .store
+            .secrets()
+            .get(&bound_slot(provider, user))
+            .await?
+            .and_then(|bytes| serde_json::from_slice(&bytes).ok()))
     }
 
     async fn keep_grant(&self, provider: &OidcProvider, user: u32, grant: &KeptGrant) -> Result<(), OidcError> {
@@ -111,27 +133,31 @@ impl Registry {
         self.kept_grant(provider, user).await.ok()??.id_token
     }
 
-    /// Whether this site has a refresh token of a person.
-    pub(super) async fn has_refresh_token(&self, provider: &OidcProvider, user: u32) -> bool {
-        self.kept_grant(provider, user).await.is_ok_and(|kept| kept.is_some_and(|kept| kept.refresh_token.is_some()))
+    /// The groups that the provider last told this site of a person, and whether this site can ask for them again.
+    pub(super) async fn last_groups(&self, provider: &OidcProvider, user: u32) -> Option<(Vec<String>, bool)> {
+        let kept = self.kept_grant(provider, user).await.ok()??;
+        Some((kept.groups, kept.refresh_token.is_some() && kept.runs_out.is_none_or(|end| end > self.now())))
     }
 
     async fn confirm_at_provider(&self, person: &OutsidePerson) -> Result<UserEntry, DirectoryError> {
-        let act = self.directory.own_act("identity provider");
+        let act = self.directory.source_act(person.source);
         let name = self.directory.change(&act, |draft| draft.confirm_person(person, None)).await?;
         self.directory.read(|book| book.user(&name).cloned()).ok_or(DirectoryError::Absent("user"))
     }
 
-    /// Asks for the people who are due. Without refresh tokens it does nothing.
-    pub async fn refresh_provider_people(&self) {
+    /// Asks for the people who are due. Without refresh tokens it does nothing. A stop of `scope` waits for the question
+    /// under way, because a provider that rotates tokens answers only once.
+    pub async fn refresh_provider_people(&self, scope: &TaskScope) {
         let mut failures: HashMap<u32, u32> = HashMap::new();
         let due = self.due_holders().await.unwrap_or_else(|error| {
             tracing::warn!(%error, "the refresh tokens of providers could not be read");
             Vec::new()
         });
-        for (id, user) in due {
+        for (id, user) in due.into_iter().take_while(|_| !scope.is_stopping()) {
             let provider = self.directory.read(|book| book.oidc_provider(id).cloned());
-            let Some(provider) = provider.filter(|_| failures.get(&id).is_none_or(|count| *count < FAILURES)) else { continue };
+            let Some(provider) = provider.filter(|_| failures.get(&id).is_none_or(|count| *count < FAILURES)) else {
+                continue;
+            };
             let Err(error) = Box::pin(self.refresh_person(&provider, user)).await else {
                 failures.remove(&id);
                 continue;
@@ -150,7 +176,8 @@ impl Registry {
     async fn due_holders(&self) -> Result<Vec<Holder>, DirectoryError> {
         let (mut renewals, now) = (self.oidc.renewals.lock().await, self.now());
         if !renewals.is_loaded {
-            let read = |name: &String| name.split_once('.').and_then(|(one, other)| one.parse().ok().zip(other.parse().ok()));
+            let read =
+                |name: &String| name.split_once('.').and_then(|(one, other)| one.parse().ok().zip(other.parse().ok()));
             for holder in self.store.secrets().names(PURPOSE).await?.iter().filter_map(read) {
                 renewals.holders.entry(holder).or_default();
             }
@@ -166,7 +193,10 @@ impl Registry {
                     continue;
                 };
                 let pause = if last.failed { RETRY.min(period(provider)) } else { period(provider) };
-                if !provider.disabled && !renewals.paused.contains_key(&id) && (now.since(last.at) >= pause || last.at > now) {
+                if !provider.disabled
+                    && !renewals.paused.contains_key(&id)
+                    && (now.since(last.at) >= pause || last.at > now)
+                {
                     due.push((last.at, (id, user)));
                 }
             }
@@ -180,8 +210,11 @@ impl Registry {
 
     async fn refresh_person(&self, provider: &OidcProvider, user: u32) -> Result<(), OidcError> {
         let (holder, now, mut renewals) = ((provider.id, user), self.now(), self.oidc.renewals.lock().await);
-        let owner = |subject: &str| self.directory.read(|book| Some(book.person_of(SourceId::Oidc(provider.id), subject)?.is.id));
-        let Some(kept) = self.kept_grant(provider, user).await?.filter(|kept| owner(&kept.subject) == Some(user)) else {
+        let owner = |subject: &str| {
+            self.directory.read(|book| Some(book.person_of(SourceId::Oidc(provider.id), subject)?.is.id))
+        };
+        let Some(kept) = self.kept_grant(provider, user).await?.filter(|kept| owner(&kept.subject) == Some(user))
+        else {
             return Ok(self.forget_grant(&mut renewals, holder).await?);
         };
         // After a restart, nobody is asked for before their time.
@@ -192,7 +225,7 @@ impl Registry {
         drop(renewals);
         // A token that ran out by itself is no refusal: the person's keys then work for the offline period.
         match kept.refresh_token.as_deref().filter(|_| !waits && kept.runs_out.is_none_or(|end| end > now)) {
-            Some(token) => self.provider_client(provider.clone(), false).await?.renew(user, &kept, token).await,
+            Some(token) => self.provider_client(provider.clone()).await?.renew(user, &kept, token).await,
             None => Ok(()),
         }
     }
@@ -204,7 +237,13 @@ impl ProviderClient<'_> {
         let Self { registry, provider, .. } = self;
         let mut renewals = registry.oidc.renewals.lock().await;
         let user = registry.confirm_at_provider(person).await?;
-        let grant = KeptGrant::after(registry.kept_grant(provider, user.is.id).await?, &person.subject, granted, registry.now());
+        let grant = KeptGrant::after(
+            registry.kept_grant(provider, user.is.id).await?,
+            &person.subject,
+            granted,
+            registry.now(),
+        );
+        let grant = grant.with_groups(person);
         registry.keep_grant(provider, user.is.id, &grant).await?;
         renewals.holders.insert((provider.id, user.is.id), LastTry { at: grant.received, failed: false });
         Ok(user)
@@ -212,7 +251,10 @@ impl ProviderClient<'_> {
 
     async fn renew(&self, user: u32, kept: &KeptGrant, token: &str) -> Result<(), OidcError> {
         let Self { registry, provider, .. } = self;
-        let (source, answer) = (SourceId::Oidc(provider.id), self.grant(&[("grant_type", "refresh_token"), ("refresh_token", token)]).await?);
+        let (source, answer) = (
+            SourceId::Oidc(provider.id),
+            self.grant(&[("grant_type", "refresh_token"), ("refresh_token", token)]).await?,
+        );
         let mut renewals = registry.oidc.renewals.lock().await;
         // A log-in in the meantime is the newer word.
         if registry.kept_grant(provider, user).await?.as_ref() != Some(kept) {
@@ -221,14 +263,19 @@ impl ProviderClient<'_> {
         let granted = match answer {
             Ok(granted) => granted,
             Err(denial) if is_refusal(&denial) => {
-                tracing::info!(provider = provider.name, user, reason = denial.description, "a provider refuses a person");
+                tracing::info!(
+                    provider = provider.name,
+                    user,
+                    reason = denial.description,
+                    "a provider refuses a person"
+                );
                 let refuse = |draft: &mut DirectoryDraft<'_>| {
                     if let Some(person) = draft.book.person_of(source, &kept.subject) {
                         draft.refuse_person(person, SourceRefusal::SessionEnded);
                     }
                     Ok::<_, DirectoryError>(())
                 };
-                registry.directory.change(&registry.directory.own_act("identity provider"), refuse).await?;
+                registry.directory.change(&registry.directory.source_act(source), refuse).await?;
                 return Ok(registry.forget_grant(&mut renewals, (provider.id, user)).await?);
             }
             Err(denial) => return Err(denial.into_error()),
@@ -239,9 +286,14 @@ impl ProviderClient<'_> {
         drop(renewals);
         let person = Box::pin(self.renewed_person(kept, &granted)).await?;
         let _renewals = registry.oidc.renewals.lock().await;
-        let is_same_account = registry.directory.read(|book| book.person_of(source, &kept.subject).is_some_and(|it| it.is.id == user));
-        if is_same_account && registry.kept_grant(provider, user).await? == Some(renewed) {
+        let is_same_account =
+            registry.directory.read(|book| book.person_of(source, &kept.subject).is_some_and(|it| it.is.id == user));
+        if is_same_account && registry.kept_grant(provider, user).await?.as_ref() == Some(&renewed) {
             registry.confirm_at_provider(&person).await?;
+            let named = renewed.clone().with_groups(&person);
+            if named != renewed {
+                registry.keep_grant(provider, user, &named).await?;
+            }
         }
         Ok(())
     }

@@ -82,7 +82,9 @@ impl ProviderClient<'_> {
     /// Carries out a step for the site `asker`.
     pub(super) async fn step(&self, step: &LoginStep, asker: NodeKey) -> Result<StepOutcome, OidcError> {
         match step {
-            LoginStep::Begin { seed, redirect_uri } => self.login_url(seed.reveal(), redirect_uri).map(StepOutcome::Redirect),
+            LoginStep::Begin { seed, redirect_uri } => {
+                self.login_url(seed.reveal(), redirect_uri).map(StepOutcome::Redirect)
+            }
             LoginStep::Finish { seed, redirect_uri, code, issuer, needs_key } => {
                 self.check_answering_issuer(issuer.as_deref())?;
                 let verifier = derived("verifier", seed.reveal());
@@ -98,7 +100,8 @@ impl ProviderClient<'_> {
             }
             LoginStep::BeginDevice => device_login(&self.device_codes().await?).map(StepOutcome::Device),
             LoginStep::PollDevice { ticket } => {
-                let pairs = [("grant_type", "urn:ietf:params:oauth:grant-type:device_code"), ("device_code", ticket.reveal())];
+                let pairs =
+                    [("grant_type", "urn:ietf:params:oauth:grant-type:device_code"), ("device_code", ticket.reveal())];
                 match self.grant(&pairs).await? {
                     Ok(granted) => Box::pin(self.admit(&granted, None, Some(KeyAccess::Api), asker)).await,
                     Err(denial) if matches!(denial.code.as_str(), "authorization_pending" | "slow_down") => {
@@ -129,7 +132,10 @@ impl ProviderClient<'_> {
             ("code_challenge", &challenge),
             ("code_challenge_method", "S256"),
         ];
-        Ok(with_query(url, own.into_iter().chain(self.provider.parameters.iter().filter_map(|one| one.split_once('=')))))
+        Ok(with_query(
+            url,
+            own.into_iter().chain(self.provider.parameters.iter().filter_map(|one| one.split_once('='))),
+        ))
     }
 
     /// Keeps the code of one provider from being sent to another (RFC 9207).
@@ -157,7 +163,11 @@ impl ProviderClient<'_> {
         }
         let described = self.person(claims, granted).await?;
         if described.warning.is_some() {
-            tracing::warn!(provider = self.provider.name, person = described.person.login, "the provider left out a person's groups: they are too many");
+            tracing::warn!(
+                provider = self.provider.name,
+                person = described.person.login,
+                "the provider left out a person's groups: they are too many"
+            );
         }
         let (registry, user) = (self.registry, Box::pin(self.take_login(&described.person, granted)).await?);
         let roster = registry.site().records().present();

@@ -1,0 +1,133 @@
+//! Tests of a provider for administrators. They change nothing. No state.
+
+use protocol::record::governed::{OidcProvider, SourceId};
+use wire::identity::IdentityTestStep;
+use wire::oidc::OidcPingReq;
+
+use super::CALLBACK_PATH;
+use super::client::{ProviderClient, endpoint};
+use super::issuer::{IssuerClient, check_issuer_url};
+use super::person::groups_claim;
+use super::refresh::period;
+use crate::policy::AdminPermit;
+use crate::registry::Registry;
+use crate::registry::governed::show_period;
+
+/// The steps of a test so far.
+#[derive(Debug, Default)]
+pub(in crate::registry) struct ProviderTest {
+    pub(in crate::registry) steps: Vec<IdentityTestStep>,
+    /// The person's groups as the provider names them.
+    pub(in crate::registry) groups: Vec<String>,
+}
+
+impl ProviderTest {
+    /// Adds a step. `None`: it failed, so the test ends.
+    fn note<T>(&mut self, step: &str, outcome: Result<(T, String), impl ToString>) -> Option<T> {
+        let (value, outcome) = outcome.map_or_else(|why| (None, why.to_string()), |(value, text)| (Some(value), text));
+        self.steps.push(IdentityTestStep { step: step.to_owned(), passed: value.is_some(), outcome });
+        value
+    }
+}
+
+impl Registry {
+    /// Whether a URL is that of an issuer.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub async fn ping_issuer(&self, _: &AdminPermit, asked: &OidcPingReq) -> Result<(), String> {
+        check_issuer_url(&asked.url, !asked.verify_cert).map_err(|why| why.to_string())?;
+        let client = IssuerClient::new(&asked.url, "", !asked.verify_cert);
+        Box::pin(client.discover(self)).await.map(drop).map_err(|why| why.to_string())
+    }
+
+    /// Tries what can be tried without a browser, and tells what is known of the person `name`.
+    pub(in crate::registry) async fn test_provider(&self, provider: &OidcProvider, name: Option<&str>) -> ProviderTest {
+        let mut test = ProviderTest::default();
+        if Box::pin(self.test_client(provider, &mut test)).await.is_some()
+            && let Some(name) = name
+        {
+            self.test_person(provider, name, &mut test).await;
+        }
+        test
+    }
+
+    async fn test_client(&self, provider: &OidcProvider, test: &mut ProviderTest) -> Option<()> {
+        let described = self.describe_provider(provider).await.map(|described| {
+            let text = format!(
+                "{} answers, and signs with the keys {}",
+                described.discovery.issuer,
+                described.keys.ids().join(", ")
+            );
+            ((), text)
+        });
+        test.note("discovery", described)?;
+        let client = self.provider_client(provider.clone()).await.map_err(|_| {
+            "this site is no authority with the client secret, so it hands log-ins to one: run the test there, or give \
+             the secret to an authority with `portolan identity provider edit NAME --client-secret-file FILE`"
+        });
+        let kind =
+            if provider.public_client { "the client needs no secret" } else { "this site has the client secret" };
+        let client = test.note("secret", client.map(|client| (client, kind.to_owned())))?;
+        test.note("client", client.try_secret().await.map(|text| ((), text)))?;
+        let discovery = &client.described.discovery;
+        let browser = endpoint(&discovery.authorization_endpoint, "log-ins of people").map(|_| {
+            let device = if discovery.device_authorization_endpoint.is_some() { "offers" } else { "does not offer" };
+            let text = format!(
+                "the scopes are {:?}, and groups are read from the claim {:?}. Register {CALLBACK_PATH} of each site as a \
+                 redirect URI. The provider {device} the device flow for `portolan login`",
+                client.scopes(),
+                groups_claim(provider)
+            );
+            ((), text)
+        });
+        test.note("log-in", browser)
+    }
+
+    async fn test_person(&self, provider: &OidcProvider, name: &str, test: &mut ProviderTest) -> Option<()> {
+        let source = SourceId::Oidc(provider.id);
+        let user = self.directory.read(|book| {
+            let own =
+                book.person_called(name).filter(|user| user.is.outside.as_ref().is_some_and(|it| it.source == source));
+            own.or_else(|| book.people_called(source, name).next()).cloned()
+        });
+        let user =
+            user.ok_or(format!("{name} has not logged in yet: a provider tells about people only at their log-in"));
+        let user = test.note("account", user.map(|user| (user.clone(), format!("the account is {}", user.name))))?;
+        let (groups, can_ask) = self.last_groups(provider, user.is.id).await.unwrap_or_default();
+        test.groups = groups;
+        let standing =
+            self.directory.read(|book| match (book.is_shut_out(&user.is), book.is_confirmed(&user, self.now())) {
+                (true, _) if user.is.disabled || provider.disabled => {
+                    Err("the account or the provider is disabled here")
+                }
+                (true, _) => Err("the provider refused the refresh token: keys work again after the next log-in"),
+                (false, false) => {
+                    Err("the last confirmation is older than the offline period: keys work again after the next log-in")
+                }
+                (false, true) if can_ask => {
+                    Ok(((), format!("this site asks the provider every {}", show_period(period(provider).as_secs()))))
+                }
+                (false, true) => Ok(((), NO_TOKEN.to_owned())),
+            });
+        test.note("confirmation", standing)
+    }
+}
+
+const NO_TOKEN: &str = "this site has no refresh token. Unless another authority has one, groups change only at a log-in, and \
+                        keys work for the offline period after it. Allow the scope offline_access; some providers also \
+                        need --parameter prompt=consent";
+
+impl ProviderClient<'_> {
+    /// Redeems a code that does not exist. A provider checks the client before the code.
+    async fn try_secret(&self) -> Result<String, String> {
+        let pairs =
+            [("grant_type", "authorization_code"), ("code", "test"), ("redirect_uri", "https://portolan.invalid/")];
+        match self.grant(&pairs).await.map_err(|error| error.to_string())? {
+            Err(denial) if denial.code.ends_with("_client") || denial.code == "access_denied" => {
+                Err(denial.into_error().to_string())
+            }
+            Err(_) | Ok(_) => Ok(format!("the provider does not object to the client {}", self.provider.client_id)),
+        }
+    }
+}
