@@ -29,6 +29,7 @@ mod mesh;
 mod mesh_accounts;
 mod names;
 mod net;
+mod oidc;
 mod operation;
 mod outside;
 mod peers;

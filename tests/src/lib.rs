@@ -16,6 +16,7 @@ pub mod dockerd;
 pub mod image;
 pub mod net;
 pub mod node;
+pub mod oidc;
 pub mod pebble;
 pub mod port;
 pub mod process;

@@ -32,7 +32,7 @@ const WORDS: [(KeyAccess, &str); 5] = [
 ];
 
 /// Whether the answer to a request may name the project with this scope.
-pub type MayName<'a> = &'a (dyn Fn(Option<&ScopeId>) -> bool + Sync);
+type MayName<'a> = &'a (dyn Fn(Option<&ScopeId>) -> bool + Sync);
 
 fn account(book: &DirectorySnapshot, user: u32) -> Result<&UserEntry, DirectoryError> {
     book.user_by_id(user).ok_or(DirectoryError::Absent("user"))
