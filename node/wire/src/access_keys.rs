@@ -24,7 +24,7 @@ pub struct AccessKeyReq {
 pub struct AccessKeyInfo {
     pub id: u32,
     pub name: String,
-    /// `pull`, `push`, `delete` or `api`; `session` for the key of a browser's session at a site that is no authority.
+    /// `pull`, `push`, `delete` or `api`; `session` for the key of a log-in at a provider.
     pub access: String,
     /// Empty: all projects. A project that is deleted, or that can't be shown here, is `(unknown)`.
     pub projects: Vec<String>,

@@ -198,7 +198,9 @@ fn the_command_line_logs_in_by_a_code_and_its_log_out_deletes_the_key() {
     let ada = log_in_by_device(&node, &mut Browser::new(&provider.root(), "u1", "any"));
     assert!(ada("repository list team").expect_success().stdout().contains("app"));
     let keys = || said(&node, &["key", "list", "--of", "ada"]).as_array().unwrap().len();
-    assert_eq!(keys(), 1);
+    let key = ada("key create laptop --access pull --project team").expect_success().stdout();
+    assert_eq!(keys(), 2);
     ada(&format!("logout {}", address(&node))).expect_success();
-    assert_eq!(keys(), 0);
+    assert_eq!(keys(), 1);
+    assert!(pulls(&node, "ada", key.trim()));
 }

@@ -46,8 +46,9 @@ def pull_for_pod(machine: Machine, name: str, credentials: str = "") -> Output:
     """Sends containerd the request that a kubelet sends. The answer has the image's id, or the error."""
 
     def field(number: int, content: bytes) -> bytes:
-        assert len(content) < 128, "the length has to fit one byte"
-        return bytes([number << 3 | 2, len(content)]) + content
+        high, low = divmod(len(content), 128)
+        assert high < 128, "the length has to fit two bytes"
+        return bytes([number << 3 | 2, *([low | 128, high] if high else [low])]) + content
 
     user, _, password = credentials.encode().partition(b":")
     request = field(1, field(1, name.encode())) + field(2, field(1, user) + field(2, password))

@@ -14,7 +14,7 @@ use storage::meta::GovernedKind;
 
 /// The most keys of one person.
 const MAX_KEYS: usize = 100;
-/// The most keys of one person's browser sessions. The oldest makes room.
+/// The most keys of one person's log-ins at providers. The one that ends first makes room.
 const MAX_SESSION_KEYS: usize = 20;
 
 /// The keys of all people. Copies of the book share them until one changes.
@@ -69,7 +69,7 @@ impl DirectoryDraft<'_> {
         let mut ended: Vec<_> =
             expired.into_iter().filter(|(_, other)| is_session || is_crowded || other.name == key.name).collect();
         if is_session {
-            live.sort_by_key(|(_, other)| std::cmp::Reverse(other.created));
+            live.sort_by_key(|(_, other)| std::cmp::Reverse(other.expires));
             ended.extend(live.into_iter().skip(MAX_SESSION_KEYS - 1));
         } else if live.iter().any(|(_, other)| other.name == key.name) {
             return Err(DirectoryError::Exists(format!("key {}", key.name)));

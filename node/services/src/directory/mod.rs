@@ -72,7 +72,7 @@ pub use projects::{MERGE, NewProjectEntry, ProjectChange};
 pub use proxied::{Freshness, OF_PROXIES, ProxySettings, UPSTREAMS, kept_upstreams};
 pub use robots::{MAX_PERMISSIONS, NewRobotEntry, RobotChange};
 pub use security::SecurityEntries;
-pub use sources::{LDAP_GROUP, LOCAL_SOURCE, OIDC_GROUP, group_key, source_kind};
+pub use sources::{HARBOR_PROVIDER, LDAP_GROUP, LOCAL_SOURCE, OIDC_GROUP, group_key, source_kind};
 pub(crate) use stored::stored_by_id;
 pub use stored::{ItemsById, StoredItem};
 pub use taken_over::{BUILT_IN, DirectoryBeforeJoin, TakeoverReport};

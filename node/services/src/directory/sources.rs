@@ -11,6 +11,9 @@ use super::dn::{is_below, normal_dn};
 /// What stands for local accounts where a source is named.
 pub const LOCAL_SOURCE: &str = "local";
 
+/// The name of the provider that Harbor's `oidc_*` settings stand for.
+pub const HARBOR_PROVIDER: &str = "harbor";
+
 /// Harbor's `group_type` of a directory's group.
 pub const LDAP_GROUP: u8 = 1;
 /// Harbor's `group_type` that local groups get.
@@ -61,6 +64,23 @@ impl DirectorySnapshot {
     /// All providers, by id.
     pub fn oidc_providers(&self) -> impl Iterator<Item = &OidcProvider> {
         self.items().ids(RecordKind::OIDC_PROVIDER, None).filter_map(|id| self.oidc_provider(id))
+    }
+
+    /// The provider that Harbor's settings stand for.
+    #[must_use]
+    pub fn harbor_provider(&self) -> Option<&OidcProvider> {
+        self.oidc_providers().find(|provider| provider.name.eq_ignore_ascii_case(HARBOR_PROVIDER))
+    }
+
+    /// The provider that a client of Harbor means: that of its settings, or the only one.
+    fn implied_provider(&self, group: &str) -> Result<Option<SourceId>, DirectoryError> {
+        if self.harbor_provider().is_none() && self.oidc_providers().count() > 1 {
+            return Err(DirectoryError::Invalid(format!(
+                "there are several providers: create the group with a source, as in `portolan group create {group} \
+                 --source oidc/PROVIDER`"
+            )));
+        }
+        Ok(self.harbor_provider().or(self.oidc_providers().next()).map(|provider| SourceId::Oidc(provider.id)))
     }
 
     /// All sources.
@@ -123,6 +143,9 @@ impl DirectorySnapshot {
     /// # Errors
     /// [`DirectoryError::Invalid`] when several directories could be meant.
     pub fn implied_source(&self, group_type: u8, name: &str) -> Result<Option<SourceId>, DirectoryError> {
+        if group_type == OIDC_GROUP {
+            return self.implied_provider(name);
+        }
         if group_type != LDAP_GROUP {
             return Ok(None);
         }

@@ -32,8 +32,8 @@ impl KeyPermit {
 }
 
 impl Gate {
-    /// A permit to create keys for the account `user`. Only its owner has it, and not by a key: else a key could renew
-    /// itself. Another site's word does not say what was shown there, so it is not enough either.
+    /// A permit to create keys for the account `user`. Only its owner has it, and not by a key that they created: else a
+    /// key could renew itself. Another site's word does not say what was shown there, so it is not enough either.
     ///
     /// # Errors
     /// [`AccessDenial`], the same whether the account is there or not.

@@ -31,7 +31,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
 fn permit(ask: &Ask<'_>) -> Result<KeyPermit, Error> {
     ask.call.gate().permit_keys(ask.principal(), id(ask, "user_id")?).map_err(|denied| match denied {
         AccessDenial::Forbidden => error::denied(
-            "people create only their own keys, and not with another key: use the console or a password, without --site",
+            "people create only their own keys, and not with another key: use the console or `portolan login`, without --site",
         ),
         AccessDenial::Challenge | AccessDenial::Absent => refused_by_system(ask.call, denied),
     })

@@ -21,7 +21,7 @@ pub enum KeyAccess {
     Delete,
     /// Use the administration API.
     Api,
-    /// Create keys. Only a browser's session has such a key, for the changes that its site forwards to an authority.
+    /// Create keys. Only a log-in at a provider gives such a key, in place of the password that the person lacks.
     Session,
 }
 

@@ -257,7 +257,7 @@ pub struct SecretRules<K: GovernedResource> {
 }
 
 impl<K: GovernedResource> SecretRules<K> {
-    fn slot(&self, item: &K::Item) -> SecretSlot {
+    pub(in crate::registry) fn slot(&self, item: &K::Item) -> SecretSlot {
         let name = format!("{}.{}", (self.created)(item).0, item.id());
         SecretSlot::new(self.purpose, &name).bound_to((self.bound_to)(item))
     }

@@ -101,18 +101,7 @@ impl GovernedResource for OidcProviderKind {
         example: r#"{"name": "example-provider", "issuer": "https://login.example", "client_id": "portolan",
             "client_secret": "example-secret", "disabled": true}"#,
     };
-    const SECRET: Option<SecretRules<Self>> = Some(SecretRules {
-        purpose: "oidc-client",
-        created: |provider| provider.created,
-        bound_to: destination,
-        change: |context| match context.change.client_secret.as_ref().map(Hidden::reveal) {
-            None | Some(SECRET_MASK) => Ok(SecretChange::Keep),
-            Some("") => Ok(SecretChange::Remove),
-            Some(secret) => {
-                Wording::name("client_secret", 4096).check(secret).map(|()| SecretChange::Set(secret.into()))
-            }
-        },
-    });
+    const SECRET: Option<SecretRules<Self>> = Some(Self::SECRET_RULES);
     const WRITES_UNCHANGED: bool = false;
 
     type Item = OidcProvider;
@@ -142,14 +131,7 @@ impl GovernedResource for OidcProviderKind {
     }
 
     fn check(context: &ItemContext<'_>, old: Option<&OidcProvider>, new: &OidcProvider) -> Result<(), DirectoryError> {
-        let moves = old.is_some_and(|old| old.issuer.trim_end_matches('/') != new.issuer.trim_end_matches('/'));
-        if moves && context.book.people_of(SourceId::Oidc(new.id)).next().is_some() {
-            return Err(invalid(
-                "the issuer can't change once people have logged in, because another issuer may give their ids to \
-                 others: add a new provider, and move them with `portolan identity link`",
-            ));
-        }
-        Ok(())
+        Self::check_issuer_stays(context.book, old, new)
     }
 
     fn in_use(book: &DirectorySnapshot, provider: &OidcProvider) -> Option<String> {
@@ -202,6 +184,36 @@ impl GovernedResource for OidcProviderKind {
 
     fn same_name(one: &str, other: &str) -> bool {
         one.eq_ignore_ascii_case(other)
+    }
+}
+
+impl OidcProviderKind {
+    pub(in crate::registry) const SECRET_RULES: SecretRules<Self> = SecretRules {
+        purpose: "oidc-client",
+        created: |provider| provider.created,
+        bound_to: destination,
+        change: |context| match context.change.client_secret.as_ref().map(Hidden::reveal) {
+            None | Some(SECRET_MASK) => Ok(SecretChange::Keep),
+            Some("") => Ok(SecretChange::Remove),
+            Some(secret) => {
+                Wording::name("client_secret", 4096).check(secret).map(|()| SecretChange::Set(secret.into()))
+            }
+        },
+    };
+
+    pub(in crate::registry) fn check_issuer_stays(
+        book: &DirectorySnapshot,
+        old: Option<&OidcProvider>,
+        new: &OidcProvider,
+    ) -> Result<(), DirectoryError> {
+        let moves = old.is_some_and(|old| old.issuer.trim_end_matches('/') != new.issuer.trim_end_matches('/'));
+        if moves && book.people_of(SourceId::Oidc(new.id)).next().is_some() {
+            return Err(invalid(
+                "the issuer can't change once people have logged in, because another issuer may give their ids to \
+                 others: add a new provider, and move them with `portolan identity link`",
+            ));
+        }
+        Ok(())
     }
 }
 

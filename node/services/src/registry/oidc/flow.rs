@@ -73,12 +73,12 @@ impl Registry {
     /// The providers that the log-in page offers to anybody.
     #[must_use]
     pub fn login_providers(&self) -> Vec<LoginProvider> {
-        let offered = |provider: &OidcProvider| LoginProvider {
+        let offered = |book: &DirectorySnapshot, provider: &OidcProvider| LoginProvider {
             name: provider.name.clone(),
-            label: super::harbor::label_of(provider).to_owned(),
+            label: super::harbor::label_of(book, provider).to_owned(),
             login_url: format!("/c/oidc/login?provider={}", provider.name),
         };
-        self.directory.read(|book| open_providers(book).map(offered).collect())
+        self.directory.read(|book| open_providers(book).map(|provider| offered(book, provider)).collect())
     }
 
     /// The id of the provider with this name; without a name, of the only one.

@@ -1,15 +1,119 @@
-//! Harbor's `oidc_*` settings, which are a view of the provider called `harbor`. No state.
+//! Harbor's `oidc_*` settings. They are a view of the provider called `harbor`, which `auth_mode` switches on and off.
+//! No state.
+
+use std::collections::BTreeMap;
 
 use protocol::record::governed::OidcProvider;
+use serde_json::{Value, json};
+use wire::oidc::OidcProviderReq;
 
-/// The name of the provider that the settings describe.
-pub(in crate::registry) const HARBOR_PROVIDER: &str = "harbor";
+use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, Wording};
+use crate::registry::Registry;
+use crate::registry::governed::{GovernedResource, OidcProviderKind, invalid};
+
+/// The setting that is never shown.
+pub(in crate::registry) const CLIENT_SECRET: &str = "oidc_client_secret";
+const MODE: &str = "auth_mode";
+const OIDC_MODE: &str = "oidc_auth";
 
 /// What the log-in page calls a provider. Harbor's `oidc_name` is free text, so it is kept as the description.
-pub(super) fn label_of(provider: &OidcProvider) -> &str {
-    if provider.name == HARBOR_PROVIDER && !provider.description.is_empty() {
-        &provider.description
-    } else {
-        &provider.name
+pub(super) fn label_of<'p>(book: &DirectorySnapshot, provider: &'p OidcProvider) -> &'p str {
+    let has_label = book.harbor_provider().is_some_and(|it| it.id == provider.id) && !provider.description.is_empty();
+    if has_label { &provider.description } else { &provider.name }
+}
+
+/// The value of one of the settings; `None` while there is no such provider.
+pub(in crate::registry) fn shown(book: &DirectorySnapshot, name: &str) -> Option<Value> {
+    let it = book.harbor_provider()?;
+    Some(match name {
+        "oidc_admin_group" => json!(it.admin_groups.first().cloned().unwrap_or_default()),
+        "oidc_client_id" => json!(it.client_id),
+        "oidc_endpoint" => json!(it.issuer),
+        "oidc_extra_redirect_parms" => {
+            let pairs: BTreeMap<_, _> = it.parameters.iter().filter_map(|one| one.split_once('=')).collect();
+            json!(json!(pairs).to_string())
+        }
+        "oidc_group_filter" => json!(it.group_filter),
+        "oidc_groups_claim" => json!(it.groups_claim),
+        "oidc_logout" => json!(it.logout),
+        "oidc_name" => json!(it.description),
+        "oidc_scope" => json!(it.scopes),
+        "oidc_user_claim" => json!(it.user_claim),
+        "oidc_verify_cert" => json!(!it.insecure),
+        _ => return None,
+    })
+}
+
+/// Adds one setting to a request. Returns whether it is one of the provider's.
+fn translate(name: &str, value: &Value, to: &mut OidcProviderReq) -> Result<bool, DirectoryError> {
+    let wrong = |what: &str| invalid(format!("{name}: it must be {what}"));
+    let text = || value.as_str().map(str::to_owned).ok_or_else(|| wrong("text"));
+    let flag = || value.as_bool().ok_or_else(|| wrong("true or false"));
+    match name {
+        "oidc_admin_group" => to.admin_groups = Some(Some(text()?).into_iter().filter(|it| !it.is_empty()).collect()),
+        "oidc_client_id" => to.client_id = Some(text()?),
+        "oidc_endpoint" => to.issuer = Some(text()?),
+        "oidc_extra_redirect_parms" => {
+            let text = Some(text()?).filter(|text| !text.trim().is_empty());
+            let pairs = text.map(|text| serde_json::from_str::<BTreeMap<String, String>>(&text)).transpose();
+            let pairs = pairs.map_err(|_| wrong("a JSON object of texts"))?.unwrap_or_default();
+            to.parameters = Some(pairs.iter().map(|(name, value)| format!("{name}={value}")).collect());
+        }
+        "oidc_group_filter" => to.group_filter = Some(text()?),
+        "oidc_groups_claim" => to.groups_claim = Some(text()?),
+        "oidc_logout" => to.logout = Some(flag()?),
+        "oidc_name" => to.description = Some(text()?),
+        "oidc_scope" => to.scopes = Some(text()?),
+        "oidc_user_claim" => to.user_claim = Some(text()?),
+        "oidc_verify_cert" => to.insecure = Some(!flag()?),
+        _ => return Ok(false),
+    }
+    Ok(true)
+}
+
+impl Registry {
+    /// Writes what a change of settings means for the provider.
+    pub(in crate::registry) fn configure_provider(
+        &self,
+        draft: &mut DirectoryDraft<'_>,
+        wanted: &BTreeMap<String, Value>,
+    ) -> Result<(), DirectoryError> {
+        let (book, mut request, mut is_asked) = (draft.book, OidcProviderReq::default(), false);
+        let (old, unset) = (book.harbor_provider(), [json!(""), json!("{}"), json!(false)]);
+        // What is sent back unchanged leaves alone what the settings can't express, such as a second admin group.
+        for (name, value) in
+            wanted.iter().filter(|(name, value)| !value.is_null() && shown(book, name).as_ref() != Some(value))
+        {
+            is_asked |= translate(name, value, &mut request)? && (old.is_some() || !unset.contains(value));
+        }
+        let secret = wanted.get(CLIENT_SECRET).filter(|value| !value.is_null() && **value != json!(""));
+        let secret = secret
+            .map(|it| it.as_str().ok_or_else(|| invalid(format!("{CLIENT_SECRET}: it must be text"))))
+            .transpose()?;
+        let was_on = book.configured_text(MODE).as_deref() == Some(OIDC_MODE);
+        let is_on = wanted.get(MODE).and_then(Value::as_str).map_or(was_on, |mode| mode == OIDC_MODE);
+        if !is_asked && secret.is_none() && (is_on == was_on || (old.is_none() && !is_on)) {
+            return Ok(());
+        }
+        if old.is_none() || is_on != was_on {
+            request.disabled = Some(!is_on);
+        }
+        let fresh = || OidcProvider { name: crate::directory::HARBOR_PROVIDER.into(), ..OidcProvider::default() };
+        let mut new = old.cloned().unwrap_or_else(fresh);
+        OidcProviderKind::apply(&request, &mut new)?;
+        OidcProviderKind::check_issuer_stays(book, old, &new)?;
+        if old != Some(&new) {
+            new = draft.save_item(None, old, new)?;
+        }
+        let slot = OidcProviderKind::SECRET_RULES.slot(&new);
+        if let Some(secret) = secret {
+            Wording::name(CLIENT_SECRET, 4096).check(secret)?;
+            let sealed = self.store.secrets().seal(&*self.entropy, &slot, secret.as_bytes());
+            draft.write_secret(sealed.map_err(|error| invalid(error.to_string()))?);
+            draft.audit_secret(None, &new, "set");
+        } else if old.is_some_and(|old| OidcProviderKind::SECRET_RULES.slot(old) != slot) {
+            draft.write_secret(slot.removal());
+        }
+        Ok(())
     }
 }

@@ -21,13 +21,15 @@ use super::client::{Denial, ProviderClient, endpoint};
 use super::issuer::with_query;
 use crate::auth::jwt::quoted;
 use crate::auth::new_access_key;
-use crate::directory::{DirectoryDraft, is_hidden};
+use crate::directory::{DirectoryDraft, UserEntry, is_hidden};
 use crate::mesh::accounts::At;
 use crate::registry::access_keys::{DAY, NewKey};
 use storage::meta::{Act, ActorOrigin, Credential};
 
-/// The days for which the key of `portolan login` lasts.
-const LOGIN_DAYS: u32 = 30;
+/// How the name of a log-in's key begins, and the days for which it lasts.
+type KeyTerms = (&'static str, u32);
+const CONSOLE: KeyTerms = ("console", 1);
+const COMMAND_LINE: KeyTerms = ("login", 30);
 
 /// What a site asks for. Sites send it as JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -65,7 +67,7 @@ pub(super) struct Admission {
 }
 
 /// See [`Admission::standing`].
-pub(super) fn standing_of(user: &crate::directory::UserEntry) -> String {
+pub(super) fn standing_of(user: &UserEntry) -> String {
     hashed(&serde_json::json!([user.is.outside, user.is.administrator]).to_string())
 }
 
@@ -95,7 +97,7 @@ impl ProviderClient<'_> {
                     ("code_verifier", &verifier),
                 ];
                 let granted = self.grant(&pairs).await?.map_err(Denial::into_error)?;
-                let (nonce, key) = (derived("nonce", seed.reveal()), needs_key.then_some(KeyAccess::Session));
+                let (nonce, key) = (derived("nonce", seed.reveal()), needs_key.then_some(CONSOLE));
                 Box::pin(self.admit(&granted, Some(&nonce), key, asker)).await
             }
             LoginStep::BeginDevice => device_login(&self.device_codes().await?).map(StepOutcome::Device),
@@ -103,7 +105,7 @@ impl ProviderClient<'_> {
                 let pairs =
                     [("grant_type", "urn:ietf:params:oauth:grant-type:device_code"), ("device_code", ticket.reveal())];
                 match self.grant(&pairs).await? {
-                    Ok(granted) => Box::pin(self.admit(&granted, None, Some(KeyAccess::Api), asker)).await,
+                    Ok(granted) => Box::pin(self.admit(&granted, None, Some(COMMAND_LINE), asker)).await,
                     Err(denial) if matches!(denial.code.as_str(), "authorization_pending" | "slow_down") => {
                         Ok(StepOutcome::Pending { slow_down: denial.code == "slow_down" })
                     }
@@ -152,7 +154,7 @@ impl ProviderClient<'_> {
         &self,
         granted: &Value,
         nonce: Option<&str>,
-        key: Option<KeyAccess>,
+        key: Option<KeyTerms>,
         asker: NodeKey,
     ) -> Result<StepOutcome, OidcError> {
         let refused = |why: &str| OidcError::Refused(why.to_owned());
@@ -182,7 +184,7 @@ impl ProviderClient<'_> {
             )));
         }
         let key = match key {
-            Some(access) => Some(self.give_key(&user, access, asker).await?),
+            Some(terms) => Some(self.give_key(&user, terms, asker).await?),
             None => None,
         };
         let (standing, warning) = (standing_of(&user), described.warning);
@@ -191,14 +193,13 @@ impl ProviderClient<'_> {
 
     async fn give_key(
         &self,
-        user: &crate::directory::UserEntry,
-        access: KeyAccess,
+        user: &UserEntry,
+        (word, days): KeyTerms,
         asker: NodeKey,
     ) -> Result<AccessKeyCreated, OidcError> {
         let (registry, secret) = (self.registry, new_access_key(&*self.registry.entropy));
-        let (word, life) = if access == KeyAccess::Session { ("console", DAY) } else { ("login", DAY * LOGIN_DAYS) };
         let suffix: String = blake3::hash(secret.reveal().as_bytes()).to_hex().chars().take(8).collect();
-        let key = NewKey { name: format!("{word}-{suffix}"), access, life, secret };
+        let key = NewKey { name: format!("{word}-{suffix}"), access: KeyAccess::Session, life: DAY * days, secret };
         let request = format!("log-in at {}", registry.site().name_of(&asker)).into();
         let via = ActorOrigin { credential: Credential::Provider, ..ActorOrigin::default() };
         let act = Act { actor: user.name.clone(), at: registry.now(), request, via };
