@@ -13,10 +13,12 @@ use super::failure::Failure;
 use super::transport::{API, absent, segment};
 use super::typed::Field;
 
-const COLUMNS: [Field<UserGroup>; 3] = [
+const COLUMNS: [Field<UserGroup>; 5] = [
     ("NAME", |group| group.group_name.clone()),
     ("TYPE", |group| group.group_type.to_string()),
     ("ID", |group| group.id.to_string()),
+    ("SOURCE", |group| group.source.clone().unwrap_or_else(|| services::directory::LOCAL_SOURCE.into())),
+    ("NAME AT THE SOURCE", |group| group.source_group.clone().unwrap_or_default()),
 ];
 
 /// A group whose members are kept here: Harbor's word for it is the kind that no directory answers for.
@@ -30,6 +32,12 @@ pub(super) enum Group {
     Create {
         /// Group name.
         name: String,
+        /// The source that says who is in it: ldap/NAME or oidc/NAME. Default: members are added here.
+        #[arg(long, value_name = "SOURCE")]
+        source: Option<String>,
+        /// What the source calls the group. Default: its name here.
+        #[arg(long, value_name = "NAME|DN", requires = "source")]
+        source_group: Option<String>,
     },
     /// Show a group and its members.
     Show {
@@ -86,13 +94,17 @@ impl Group {
         let node = session.connection()?;
         match self {
             Self::List => session.print_list(&COLUMNS, &node.read_all(&format!("{API}/usergroups"))?),
-            Self::Create { name } => {
-                create(&node, name)?;
+            Self::Create { name, source, source_group } => {
+                create(&node, name, source.clone(), source_group.clone())?;
                 session.done(name, &json!({ "name": name }))
             }
             Self::Show { name } => {
                 let mut group = named(&node, name)?;
-                group.json["members"] = json!(members(&node, group.id)?);
+                let members = node.read::<GroupMembers>(&members_path(group.id))?.typed;
+                group.json["members"] = json!(members.usernames);
+                if group.source.is_some() {
+                    group.json["members_from_source"] = json!(members.from_source);
+                }
                 session.show(&group.json)
             }
             Self::Rename { name, to } => {
@@ -157,12 +169,23 @@ fn request(name: &str, kind: i64) -> Value {
     request_body(&UserGroupReq { group_name: Some(name.into()), group_type: Some(kind), ..UserGroupReq::default() })
 }
 
-/// Makes a group whose members are kept here.
+/// Makes a group. Without a source, its members are kept here.
 ///
 /// # Errors
 /// [`Failure`].
-pub(super) fn create(node: &Connection, name: &str) -> Result<(), Failure> {
-    node.send(&format!("{API}/usergroups"), &request(name, KEPT_HERE))
+pub(super) fn create(
+    node: &Connection,
+    name: &str,
+    source: Option<String>,
+    source_group: Option<String>,
+) -> Result<(), Failure> {
+    let (group_name, group_type) = (Some(name.into()), Some(KEPT_HERE));
+    let request = UserGroupReq { group_name, group_type, source, source_group, ..UserGroupReq::default() };
+    node.send(&format!("{API}/usergroups"), &request_body(&request))
+}
+
+fn members_path(id: i64) -> String {
+    format!("{API}/mesh/usergroups/{id}/members")
 }
 
 /// Who is in a group, by name.
@@ -170,7 +193,7 @@ pub(super) fn create(node: &Connection, name: &str) -> Result<(), Failure> {
 /// # Errors
 /// [`Failure`].
 pub(super) fn members(node: &Connection, id: i64) -> Result<Vec<String>, Failure> {
-    Ok(node.read::<GroupMembers>(&format!("{API}/mesh/usergroups/{id}/members"))?.typed.usernames)
+    Ok(node.read::<GroupMembers>(&members_path(id))?.typed.usernames)
 }
 
 /// Says who is in a group.
@@ -178,10 +201,7 @@ pub(super) fn members(node: &Connection, id: i64) -> Result<Vec<String>, Failure
 /// # Errors
 /// [`Failure`].
 pub(super) fn set_members(node: &Connection, id: i64, names: &[String]) -> Result<(), Failure> {
-    node.put(
-        &format!("{API}/mesh/usergroups/{id}/members"),
-        &request_body(&GroupMembers { usernames: names.to_vec(), from_source: Vec::new() }),
-    )
+    node.put(&members_path(id), &request_body(&GroupMembers { usernames: names.to_vec(), from_source: Vec::new() }))
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ mod findings;
 mod governed;
 mod group;
 mod habits;
+mod identity;
 mod import;
 mod job;
 mod login;
@@ -222,6 +223,9 @@ enum Command {
     /// Manage groups of users.
     #[command(subcommand)]
     Group(group::Group),
+    /// Connect directories and identity providers, test them, and move people between them.
+    #[command(subcommand)]
+    Identity(identity::Identity),
     /// Manage robots: accounts for programs.
     #[command(subcommand)]
     Robot(robot::Robot),
@@ -406,6 +410,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Mirror(mirror) => mirror.run(session),
         Command::User(user) => user.run(session),
         Command::Group(group) => group.run(session),
+        Command::Identity(identity) => identity.run(session),
         Command::Robot(robot) => robot.run(session),
         Command::Governed(command) => command.run(session),
         Command::Settings(settings) => settings.run(session),

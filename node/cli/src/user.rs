@@ -3,6 +3,8 @@
 use clap::{Args, Subcommand, ValueEnum};
 use protocol::seam::Entropy as _;
 use serde_json::{Value, json};
+use services::directory::LOCAL_SOURCE;
+use wire::identity::UserIdentity;
 use wire::people::{PasswordReq, UserCreationReq, UserDisabledFlag, UserProfile, UserResp, UserSysAdminFlag};
 use wire::{Received, request_body};
 
@@ -16,7 +18,7 @@ use super::transport::{API, absent, meant, segment};
 use super::typed::{Field, when, yes_no};
 use ground::world::RealEntropy;
 
-const COLUMNS: [Field<UserResp>; 7] = [
+const COLUMNS: [Field<UserResp>; 8] = [
     ("NAME", |user| user.username.clone()),
     ("EMAIL", |user| user.email.clone()),
     ("REAL NAME", |user| user.realname.clone()),
@@ -24,9 +26,10 @@ const COLUMNS: [Field<UserResp>; 7] = [
     ("DISABLED", |user| yes_no(user.disabled)),
     ("ID", |user| user.user_id.to_string()),
     ("CREATED", |user| when(user.creation_time)),
+    ("SOURCE", source),
 ];
 
-const USER: [Field<UserResp>; 9] = [
+const USER: [Field<UserResp>; 15] = [
     COLUMNS[0],
     COLUMNS[1],
     COLUMNS[2],
@@ -36,7 +39,25 @@ const USER: [Field<UserResp>; 9] = [
     ("LOGS IN AT", |user| user.login_at.iter().cloned().collect::<Vec<_>>().join(" ")),
     COLUMNS[5],
     COLUMNS[6],
+    COLUMNS[7],
+    ("NAME THERE", |user| of_identity(user, |it| it.name.clone())),
+    ("ID THERE", |user| of_identity(user, |it| it.id.clone())),
+    ("GROUPS FROM THERE", |user| of_identity(user, |it| it.groups.iter().cloned().collect::<Vec<_>>().join(", "))),
+    ("CONFIRMED", |user| of_identity(user, |it| it.confirmation_time.map(when).unwrap_or_default())),
+    ("PASSWORD KEPT UNTIL", |user| of_identity(user, |it| it.password_kept_until.map(when).unwrap_or_default())),
 ];
+
+fn of_identity(user: &UserResp, text: fn(&UserIdentity) -> String) -> String {
+    user.identity.as_ref().map(text).unwrap_or_default()
+}
+
+fn source(user: &UserResp) -> String {
+    match &user.identity {
+        Some(identity) if identity.refused.is_empty() => identity.source.clone(),
+        Some(identity) => format!("{} ({})", identity.source, identity.refused.replace('_', " ")),
+        None => LOCAL_SOURCE.into(),
+    }
+}
 
 /// On or off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -263,7 +284,7 @@ pub(super) fn path(id: i64) -> String {
 }
 
 /// The number of the account that a typed name means, whatever its letter case.
-fn called(node: &Connection, name: &str) -> Result<i64, Failure> {
+pub(super) fn called(node: &Connection, name: &str) -> Result<i64, Failure> {
     Ok(meant(&search(node, name)?, |user| &user.username, name, "user")?.user_id)
 }
 

@@ -17,9 +17,11 @@ pub(super) const ALLOWED: &[&str] = &[
     "updateConfigurations",
     // Reads that have a body.
     "exportBundle",
+    "pingLdap",
     "pingRegistry",
     "planBundle",
     "planPolicies",
+    "testIdentity",
     "verifyAudit",
     // The upkeep of this site's disk. Garbage collection deletes no untagged manifests in this mode.
     "collectGarbage",

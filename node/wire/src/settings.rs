@@ -7,8 +7,28 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// Settings that version 0.2 showed as not editable. They can be set, and show as editable from then on.
-pub const FIXED_IN_0_2: &[&str] =
-    &["audit_log_forward_endpoint", "notification_enable", "scanner_skip_update_pulltime", "token_expiration"];
+pub const FIXED_IN_0_2: &[&str] = &[
+    "audit_log_forward_endpoint",
+    "auth_mode",
+    "ldap_base_dn",
+    "ldap_filter",
+    "ldap_group_admin_dn",
+    "ldap_group_attach_parallel",
+    "ldap_group_attribute_name",
+    "ldap_group_base_dn",
+    "ldap_group_membership_attribute",
+    "ldap_group_search_filter",
+    "ldap_group_search_scope",
+    "ldap_scope",
+    "ldap_search_dn",
+    "ldap_timeout",
+    "ldap_uid",
+    "ldap_url",
+    "ldap_verify_cert",
+    "notification_enable",
+    "scanner_skip_update_pulltime",
+    "token_expiration",
+];
 
 /// A setting: its value, and whether the API can change it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

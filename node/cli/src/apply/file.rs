@@ -13,7 +13,7 @@ use crate::failure::{Code, Failure};
 use crate::project::REGISTRIES;
 use crate::quota;
 use crate::role::{nearest, pair};
-use services::directory::ProxySettings;
+use services::directory::{LOCAL_SOURCE, ProxySettings};
 use services::registry::metadata;
 
 #[derive(Debug, Default, Deserialize)]
@@ -30,6 +30,7 @@ struct Document {
 #[serde(deny_unknown_fields)]
 struct Settings {
     auth_mode: Option<String>,
+    login_offline_seconds: Option<i64>,
     primary_auth_mode: Option<bool>,
     project_creation_restriction: Option<String>,
     read_only: Option<bool>,
@@ -70,6 +71,8 @@ struct User {
 struct Group {
     name: String,
     members: Option<Vec<String>>,
+    source: Option<String>,
+    source_group: Option<String>,
 }
 
 /// How a project stands for other registries.
@@ -206,6 +209,12 @@ fn desired(WithSections(document, sections): WithSections<Document, false>) -> R
     for group in section(&mut out, Kind::Group, None, document.groups) {
         let mut fields = Fields::new();
         set(&mut fields, "members", group.members.map(sorted));
+        if group.source.is_none() && group.source_group.is_some() {
+            return Err(wrong(format!("group {}: source_group needs a source", group.name)));
+        }
+        let is_mapped = group.source.as_ref().is_some_and(|source| !source.eq_ignore_ascii_case(LOCAL_SOURCE));
+        set(&mut fields, "source_group", group.source_group.or_else(|| is_mapped.then(|| group.name.clone())));
+        set(&mut fields, "source", group.source);
         put(&mut out, Kind::Group, None, &group.name, fields)?;
     }
     for one in section(&mut out, Kind::Project, None, document.projects) {

@@ -6,9 +6,12 @@ use super::items;
 use super::plan::{Act, Desired, Fields, Key, Kind, State, Step};
 use crate::connection::Connection;
 use crate::failure::{Code, Failure};
+use crate::identity::link::link_group;
+use crate::identity::means_source;
 use crate::login::Secret;
 use crate::transport::{API, number, project, raw};
 use crate::{group, member, project as projects, quota, robot, settings, user};
+use services::directory::LOCAL_SOURCE;
 
 /// A secret that is shown once.
 #[derive(Debug)]
@@ -41,8 +44,8 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
     if speaks(Kind::User, None) {
         for one in node.list(&format!("{API}/users"))? {
             let name = raw(&one, "/username");
-            // The first account can't be pruned.
-            if one["user_id"] != 1 || named(Kind::User, &name) {
+            // The first account can't be pruned, and a file does not list the people of a source.
+            if (one["user_id"] != 1 && one["identity"].is_null()) || named(Kind::User, &name) {
                 let admin = json!(one["sysadmin_flag"] == true);
                 let (disabled, login_at) = (json!(one["disabled"] == true), json!(one["login_at"].as_array()));
                 let more = [("admin", admin), ("disabled", disabled), ("login_at", login_at)];
@@ -54,7 +57,9 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
         for one in node.list(&format!("{API}/usergroups"))? {
             let mut members = group::members(node, number(&one, "/id")?)?;
             members.sort();
-            put(Kind::Group, None, raw(&one, "/group_name"), of(&one, &[], [("members", json!(members))]));
+            let key = Key { kind: Kind::Group, project: None, name: raw(&one, "/group_name") };
+            let [source, theirs] = mapping(&one, desired.things.get(&key));
+            put(Kind::Group, None, key.name, of(&one, &[], [("members", json!(members)), source, theirs]));
         }
     }
     let prefix = if desired.things.keys().any(|key| key.kind == Kind::Robot)
@@ -177,6 +182,25 @@ pub(super) fn parts(name: &str) -> (&str, bool, &str) {
     }
 }
 
+/// The source of a group and its name there, in the file's spelling where that means the same.
+fn mapping(group: &Value, wanted: Option<&Fields>) -> [(&'static str, Value); 2] {
+    let typed = |field: &str| wanted.and_then(|fields| fields.get(field)?.as_str());
+    let source = group["source"].as_str().unwrap_or(LOCAL_SOURCE);
+    let theirs = raw(group, "/source_group");
+    let is_same = |typed: &&str| {
+        let short = theirs.split(',').next().and_then(|part| part.split_once('=')).map(|(_, name)| name);
+        group["group_type"] == 1 && short.is_some_and(|short| short.eq_ignore_ascii_case(typed))
+    };
+    [
+        ("source", json!(typed("source").filter(|typed| means_source(typed, source)).unwrap_or(source))),
+        ("source_group", json!(typed("source_group").filter(is_same).unwrap_or(&theirs))),
+    ]
+}
+
+fn text(fields: &Fields, field: &str) -> Option<String> {
+    fields.get(field).map(|value| raw(value, ""))
+}
+
 pub(super) fn texts(fields: &Fields, field: &str) -> Vec<String> {
     let list = fields.get(field).and_then(Value::as_array);
     list.into_iter().flatten().map(|item| raw(item, "")).collect()
@@ -206,8 +230,8 @@ fn create(node: &Connection, key: &Key, fields: &Fields, shown: &mut Vec<Shown>)
             change(node, key, &said.map(|(field, value)| (field.clone(), value.clone())).collect())
         }
         Kind::Group => {
-            group::create(node, name)?;
-            change(node, key, fields)
+            group::create(node, name, text(fields, "source"), text(fields, "source_group"))?;
+            change(node, key, &fields.clone().into_iter().filter(|(field, _)| field == "members").collect())
         }
         Kind::Project => {
             let mut metadata = fields.clone();
@@ -294,8 +318,12 @@ fn change(node: &Connection, key: &Key, fields: &Fields) -> Result<(), Failure> 
             fields.get("disabled").map_or(Ok(()), |off| user::set_disabled(node, id, *off == json!(true)))
         }
         Kind::Group => {
-            let id = number(&group::find(node, name)?, "/id")?;
-            group::set_members(node, id, &texts(fields, "members"))
+            let now = group::named(node, name)?;
+            if fields.contains_key("source") || fields.contains_key("source_group") {
+                let source = text(fields, "source").or(now.source.clone()).unwrap_or_default();
+                link_group(node, now.id, &source, text(fields, "source_group").or(now.source_group.clone()))?;
+            }
+            fields.get("members").map_or(Ok(()), |_| group::set_members(node, now.id, &texts(fields, "members")))
         }
         Kind::Project => {
             let mut metadata = fields.clone();

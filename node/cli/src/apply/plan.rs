@@ -141,6 +141,8 @@ impl Kind {
         match (in_project, spec.access) {
             (true, _) => Self::ProjectItem(spec),
             (false, KindAccess::Administrator) => Self::RightsItem(spec),
+            // Groups name their sources.
+            (false, _) if matches!(spec.record, protocol::record::RecordKind::LDAP_DIRECTORY) => Self::RightsItem(spec),
             (false, _) => Self::SystemItem(spec),
         }
     }

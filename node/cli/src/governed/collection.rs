@@ -42,6 +42,7 @@ impl<'a> Collection<'a> {
     pub(crate) fn command(&self, rest: &str) -> String {
         match self.project {
             Some(project) => format!("portolan project {} {project} {rest}", self.spec.word()),
+            None if super::is_of_identity(self.spec) => format!("portolan identity {} {rest}", self.spec.word()),
             None => format!("portolan {} {rest}", self.spec.word()),
         }
     }

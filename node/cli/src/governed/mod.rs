@@ -27,6 +27,11 @@ pub(crate) fn kinds(in_project: bool) -> impl Iterator<Item = (&'static KindSpec
     here.filter_map(|spec| Some((*spec, spec.commands.as_ref()?)))
 }
 
+/// Whether the commands of a kind stand below `portolan identity`.
+pub(crate) fn is_of_identity(spec: &KindSpec) -> bool {
+    spec.routes.path.starts_with("/identity/")
+}
+
 /// A preset by its name.
 pub(crate) fn preset(commands: &KindCommands, name: &str) -> Result<ItemPreset, Failure> {
     presets(commands).find(|preset| preset.name == name).ok_or_else(|| {
@@ -41,12 +46,14 @@ fn presets(commands: &KindCommands) -> impl Iterator<Item = ItemPreset> {
 
 /// A command on items of the system.
 pub(crate) type SystemCommand = KindCommand<false>;
+/// A command below `portolan identity`.
+pub(crate) type IdentityCommand = KindCommand<false, true>;
 /// A command on items of a project.
 pub(crate) type ProjectCommand = KindCommand<true>;
 
 /// A parsed command of a governed kind.
 #[derive(Debug)]
-pub(crate) struct KindCommand<const IN_PROJECT: bool> {
+pub(crate) struct KindCommand<const IN_PROJECT: bool, const OF_IDENTITY: bool = false> {
     spec: &'static KindSpec,
     commands: &'static KindCommands,
     project: Option<String>,
@@ -55,9 +62,9 @@ pub(crate) struct KindCommand<const IN_PROJECT: bool> {
     execution: Option<ExecutionCommand>,
 }
 
-impl<const IN_PROJECT: bool> Subcommand for KindCommand<IN_PROJECT> {
+impl<const IN_PROJECT: bool, const OF_IDENTITY: bool> Subcommand for KindCommand<IN_PROJECT, OF_IDENTITY> {
     fn augment_subcommands(parent: Command) -> Command {
-        parent.subcommands(kinds(IN_PROJECT).map(|(spec, commands)| flags::command(spec, commands, IN_PROJECT)))
+        parent.subcommands(Self::kinds().map(|(spec, commands)| flags::command(spec, commands, IN_PROJECT)))
     }
 
     fn augment_subcommands_for_update(parent: Command) -> Command {
@@ -65,14 +72,14 @@ impl<const IN_PROJECT: bool> Subcommand for KindCommand<IN_PROJECT> {
     }
 
     fn has_subcommand(name: &str) -> bool {
-        kinds(IN_PROJECT).any(|(_, commands)| commands.word == name)
+        Self::kinds().any(|(_, commands)| commands.word == name)
     }
 }
 
-impl<const IN_PROJECT: bool> FromArgMatches for KindCommand<IN_PROJECT> {
+impl<const IN_PROJECT: bool, const OF_IDENTITY: bool> FromArgMatches for KindCommand<IN_PROJECT, OF_IDENTITY> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let parsed = matches.subcommand().and_then(|(word, matches)| {
-            let (spec, commands) = kinds(IN_PROJECT).find(|(_, commands)| commands.word == word)?;
+            let (spec, commands) = Self::kinds().find(|(_, commands)| commands.word == word)?;
             let (verb, arguments) = matches.subcommand()?;
             let project = text(matches, PROJECT).map(str::to_owned);
             let has_executions = spec.record == RecordKind::REPLICATION_RULE;
@@ -87,7 +94,11 @@ impl<const IN_PROJECT: bool> FromArgMatches for KindCommand<IN_PROJECT> {
     }
 }
 
-impl<const IN_PROJECT: bool> KindCommand<IN_PROJECT> {
+impl<const IN_PROJECT: bool, const OF_IDENTITY: bool> KindCommand<IN_PROJECT, OF_IDENTITY> {
+    fn kinds() -> impl Iterator<Item = (&'static KindSpec, &'static KindCommands)> {
+        kinds(IN_PROJECT).filter(|(spec, _)| is_of_identity(spec) == OF_IDENTITY)
+    }
+
     pub(crate) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         // Presets need no node.
         if self.verb == "presets" {

@@ -14,6 +14,7 @@ use wire::Time;
 use super::How;
 use super::access::Access;
 use super::copy::Copier;
+use super::directory::DirectoryImport;
 use super::job::JobReporter;
 use super::names::{PushTimes, Which};
 use super::registry::repository;
@@ -86,6 +87,7 @@ impl FromHarbor {
         let mut takeover =
             Takeover::plan(&theirs, node, &self.project).map_err(|failure| self.said_there(&theirs, failure))?;
         let webhooks = MissingWebhooks::find((&theirs, node), &takeover.projects, &mut takeover.left)?;
+        let mut directory = DirectoryImport::plan(&theirs, node, &mut takeover.left)?;
         let upkeep = if self.project.is_empty() {
             UpkeepImport::plan(&theirs, node, &mut takeover)
         } else {
@@ -102,6 +104,7 @@ impl FromHarbor {
                 node.run(job.report_if_due(0));
             });
             self.keep_secrets(session, &mut taken);
+            directory.carry_out(&theirs, node, &mut taken);
         }
         // From here on nothing returns early: nobody can ask for the secrets again.
         let (tally, ended) = match made {
@@ -123,7 +126,8 @@ impl FromHarbor {
             job.log(&format!("{what}: {}", failure.cause));
         }
         job.end(&tally, taken.failed.len() as u64, &ended);
-        let governed = takeover.text() + &tag_rules.text() + &webhooks.text() + &upkeep.text() + &told(&taken);
+        let governed =
+            takeover.text() + &directory.text() + &tag_rules.text() + &webhooks.text() + &upkeep.text() + &told(&taken);
         let secrets: Vec<_> =
             taken.robots.iter().map(|(name, secret)| json!({ "of": name, "secret": secret })).collect();
         let failed: Vec<_> =
@@ -131,6 +135,7 @@ impl FromHarbor {
         let mut data = takeover.data();
         data["tag_rules"] = json!(tag_rules.notes);
         data["webhooks"] = webhooks.data();
+        data["directory"] = directory.data();
         data["upkeep"] = upkeep.data();
         data["failed"] = json!(failed);
         data["disabled_accounts"] = json!(taken.accounts);

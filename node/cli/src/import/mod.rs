@@ -5,6 +5,7 @@
 
 mod access;
 mod copy;
+mod directory;
 mod harbor;
 mod job;
 mod layout;

@@ -148,7 +148,7 @@ impl<'b> VisibleDirectory<'b> {
     pub fn outside_member_names(self, _: &SystemPermit, group: &GroupEntry) -> Vec<String> {
         let Some(of) = group.is.outside else { return Vec::new() };
         let is_in = |user: &&UserEntry| user.is.outside.as_ref().is_some_and(|it| it.groups.contains(&of.key));
-        let names: std::collections::BTreeSet<_> =
+        let names: BTreeSet<_> =
             self.book.people_of(of.source).filter(is_in).map(|user| user.name.to_string()).collect();
         names.into_iter().collect()
     }

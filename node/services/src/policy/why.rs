@@ -1,15 +1,16 @@
 //! Why someone may or may not do something, in words: each fact that bears on it, in the order [`super::rights`] looks at
 //! them. Decides nothing; that the answer is the one of [`rights::allows`] is tested. No state.
 
-use protocol::record::governed::{Entity, Member, MemberKey};
+use protocol::record::governed::{Entity, Member, MemberKey, OutsideAccount};
 use protocol::{ProjectName, Timestamp};
 
 use super::AccessTarget;
 use super::permission::{Permission, Resource, Verb};
 use super::rights::{self, Because};
 use super::roles::role_name;
+use crate::auth::outside::refusal_words;
 use crate::auth::{PrincipalKind, full_name, robot_prefix};
-use crate::directory::{DirectorySnapshot, ProjectEntry};
+use crate::directory::{DirectorySnapshot, ProjectEntry, UserEntry};
 
 /// One fact.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,7 +117,12 @@ pub fn explain(
         (Some(name), None) => {
             tell("project", format!("there is no project {name}, or this account may not see it"));
         }
-        (Some(name), Some(entry)) => tell_project(book, who, name, entry, asked, &mut tell),
+        (Some(name), Some(entry)) => {
+            tell_project(book, who, name, entry, asked, &mut tell);
+            if !allowed && listener != ExplanationAudience::Oneself {
+                tell_missed_groups(book, who, entry, asked, &mut tell);
+            }
+        }
         (None, _) => {}
     }
     if is_in && matches!(who, PrincipalKind::Robot(_)) {
@@ -128,7 +134,11 @@ pub fn explain(
     };
     tell(if allowed { "allowed" } else { "denied" }, outcome);
     if !allowed {
-        tell("advice", advice(who, is_in, permission, project.as_ref()));
+        let user = if let PrincipalKind::User(id) = who { book.user_by_id(id) } else { None };
+        let by_source = user.filter(|user| !is_in && !user.is.disabled);
+        let test =
+            by_source.map(|user| format!("an administrator sees more with `portolan identity test {}`", user.name));
+        tell("advice", test.unwrap_or_else(|| advice(who, is_in, permission, project.as_ref())));
     }
     Explanation { allowed, steps: told, account: None }
 }
@@ -151,10 +161,18 @@ fn tell_account(
         }
         PrincipalKind::User(id) => {
             let Some(user) = book.user_by_id(id) else { return false };
-            let state = if user.is.disabled { "is disabled" } else { "can log in" };
+            let is_in = !book.is_shut_out(&user.is);
+            let state = match (user.is.disabled, is_in) {
+                (true, _) => "is disabled",
+                (false, false) => "can't log in",
+                (false, true) => "can log in",
+            };
             let power = if user.is.administrator { ", and administers the system" } else { "" };
             tell("account", format!("{} {state}{power}", user.name));
-            !user.is.disabled
+            if let Some(outside) = &user.is.outside {
+                tell("source", source_state(book, now, user, outside));
+            }
+            is_in
         }
         PrincipalKind::Robot(id) => {
             let Some(robot) = book.robot_by_id(id) else { return false };
@@ -167,6 +185,29 @@ fn tell_account(
             tell("account", format!("{} {state}", full_name(book, robot)));
             !robot.is.is.disabled && !is_over
         }
+    }
+}
+
+/// What a person's source says about them.
+fn source_state(book: &DirectorySnapshot, now: Timestamp, user: &UserEntry, outside: &OutsideAccount) -> String {
+    let state = match outside.refused {
+        _ if !book.is_source_open(outside.source) => "the source is disabled or deleted".to_owned(),
+        Some(why) => format!("the person {} there", refusal_words(why)),
+        None if !book.is_confirmed(user, now) => {
+            "not confirmed within the offline period, so a log-in needs the source".into()
+        }
+        None if outside.administrator => "confirmed, and in a group of administrators there".into(),
+        None => "confirmed".into(),
+    };
+    format!("{} of {}: {state}", outside.login, book.source_label(outside.source))
+}
+
+/// A group, with its source if it has one.
+fn group_words(book: &DirectorySnapshot, id: u32) -> String {
+    let Some(group) = book.group_by_id(id) else { return "(deleted)".into() };
+    match group.is.outside {
+        Some(outside) => format!("{} ({})", group.name, book.source_label(outside.source)),
+        None => group.name.to_string(),
     }
 }
 
@@ -192,6 +233,30 @@ fn tell_project(
             (false, _) => "does not apply to this repository or action",
         };
         tell("membership", format!("{}: {} {gives}", membership(book, key), roles(book, member)));
+    }
+}
+
+/// The groups of a person's source that would allow it.
+fn tell_missed_groups(
+    book: &DirectorySnapshot,
+    who: PrincipalKind,
+    entry: &ProjectEntry,
+    (permission, on): (Permission, AccessTarget<'_>),
+    tell: &mut impl FnMut(&'static str, String),
+) {
+    let PrincipalKind::User(id) = who else { return };
+    let Some(outside) = book.user_by_id(id).and_then(|user| user.is.outside.as_ref()) else { return };
+    let missed = book.members(&entry.scope).filter_map(|(key, member)| {
+        let Entity::Group(group) = key.entity else { return None };
+        let mapped = book.group_by_id(group)?.is.outside?;
+        let would_allow = rights::covers(key, permission, on) && rights::permits(book, member, permission);
+        (would_allow && mapped.source == outside.source && !outside.groups.contains(&mapped.key)).then_some(group)
+    });
+    for group in missed.take(MAX_TOLD) {
+        tell(
+            "group",
+            format!("{} would allow it, but the source does not list the person in it", group_words(book, group)),
+        );
     }
 }
 
@@ -223,7 +288,7 @@ fn membership(book: &DirectorySnapshot, key: &MemberKey) -> String {
     let who = match key.entity {
         Entity::User(_) => "own membership".to_owned(),
         Entity::Group(id) => {
-            format!("membership of group {}", book.group_by_id(id).map_or("(deleted)", |group| &group.name))
+            format!("membership of group {}", group_words(book, id))
         }
     };
     match &key.repositories {

@@ -1,7 +1,7 @@
 //! What is set for the whole mesh: which items there are, what they may be, and what follows from them. No state: the
 //! directory holds them; an item nobody set has its default.
 //!
-//! Items that Harbor knows and this node has no use for (directories of accounts, proxies) are shown with what they are
+//! Items that Harbor knows and this node has no use for (UAA, the authentication proxy) are shown with what they are
 //! here and can't be changed.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,8 +13,9 @@ use wire::settings::FIXED_IN_0_2;
 
 use super::Registry;
 use super::events::{ALLOWED_NETWORKS, SyslogEndpoint};
+use super::identity::harbor_settings;
 use super::security::{KeptAllowlist, SYSTEM_ALLOWLIST};
-use crate::directory::{DirectoryError, DirectorySnapshot};
+use crate::directory::{DirectoryError, DirectorySnapshot, OFFLINE_SECONDS, OFFLINE_SETTING};
 use crate::policy::SystemPermit;
 use crate::proxy::AddressBlock;
 use storage::audit::EventType;
@@ -32,6 +33,8 @@ enum Default {
 enum Range {
     /// What it is: it can't be set here.
     Fixed,
+    /// A setting of the directory that Harbor's settings stand for, which checks and keeps it.
+    OfDirectory,
     /// Any truth value.
     Flag,
     /// One of these words.
@@ -72,10 +75,6 @@ const fn none(name: &'static str) -> Item {
     item(name, Default::Text(""), Range::Fixed)
 }
 
-const fn zero(name: &'static str) -> Item {
-    item(name, Default::Number(0), Range::Fixed)
-}
-
 /// The setting that makes everything read-only.
 const READ_ONLY: &str = "read_only";
 /// The setting that says which types the audit log does not write.
@@ -84,7 +83,7 @@ const EVENTS_OFF: &str = "disabled_audit_log_event_types";
 const TOKEN_MINUTES: &str = "token_expiration";
 
 /// Items that clients send and that are never shown. They belong to absent features or other routes, so they may only be empty.
-const UNSHOWN: [&str; 4] = ["ldap_search_password", "oidc_client_secret", SCAN_ALL, "uaa_client_secret"];
+const UNSHOWN: [&str; 3] = ["oidc_client_secret", SCAN_ALL, "uaa_client_secret"];
 const SCAN_ALL: &str = "scan_all_policy";
 
 /// The switch of all webhooks. While nobody has set it, it shows whether there is a webhook.
@@ -99,9 +98,9 @@ pub(super) const REPLICATION_GRACE: i64 = 24 * 3600;
 const YEAR: i64 = 365 * 24 * 60;
 
 /// All there are, by name.
-const ITEMS: [Item; 58] = [
+const ITEMS: [Item; 59] = [
     item("audit_log_forward_endpoint", Default::Text(""), Range::Syslog),
-    item("auth_mode", Default::Text("db_auth"), Range::Fixed),
+    item("auth_mode", Default::Text("db_auth"), Range::Word(&["db_auth", "ldap_auth", "oidc_auth"])),
     item("banner_message", Default::Text(""), Range::Text(4096)),
     item(EVENTS_OFF, Default::Text(""), Range::EventTypes),
     none("http_authproxy_admin_groups"),
@@ -111,21 +110,22 @@ const ITEMS: [Item; 58] = [
     no("http_authproxy_skip_search"),
     none("http_authproxy_tokenreview_endpoint"),
     no("http_authproxy_verify_cert"),
-    none("ldap_base_dn"),
-    none("ldap_filter"),
-    none("ldap_group_admin_dn"),
-    no("ldap_group_attach_parallel"),
-    none("ldap_group_attribute_name"),
-    none("ldap_group_base_dn"),
-    none("ldap_group_membership_attribute"),
-    none("ldap_group_search_filter"),
-    zero("ldap_group_search_scope"),
-    zero("ldap_scope"),
-    none("ldap_search_dn"),
-    zero("ldap_timeout"),
-    none("ldap_uid"),
-    none("ldap_url"),
-    no("ldap_verify_cert"),
+    item("ldap_base_dn", Default::Text(""), Range::OfDirectory),
+    item("ldap_filter", Default::Text(""), Range::OfDirectory),
+    item("ldap_group_admin_dn", Default::Text(""), Range::OfDirectory),
+    item("ldap_group_attach_parallel", Default::Flag(false), Range::Flag),
+    item("ldap_group_attribute_name", Default::Text(""), Range::OfDirectory),
+    item("ldap_group_base_dn", Default::Text(""), Range::OfDirectory),
+    item("ldap_group_membership_attribute", Default::Text(""), Range::OfDirectory),
+    item("ldap_group_search_filter", Default::Text(""), Range::OfDirectory),
+    item("ldap_group_search_scope", Default::Number(0), Range::OfDirectory),
+    item("ldap_scope", Default::Number(0), Range::OfDirectory),
+    item("ldap_search_dn", Default::Text(""), Range::OfDirectory),
+    item("ldap_timeout", Default::Number(0), Range::OfDirectory),
+    item("ldap_uid", Default::Text(""), Range::OfDirectory),
+    item("ldap_url", Default::Text(""), Range::OfDirectory),
+    item("ldap_verify_cert", Default::Flag(false), Range::OfDirectory),
+    item(OFFLINE_SETTING, Default::Number(OFFLINE_SECONDS), Range::Number(1, 60 * YEAR)),
     item(WEBHOOKS_ON, Default::Flag(true), Range::Flag),
     none("oidc_admin_group"),
     no("oidc_auto_onboard"),
@@ -210,6 +210,7 @@ impl Item {
         let unset = || if self.name == TOKEN_MINUTES { json!(token_minutes) } else { self.default.value() };
         match self.range {
             Range::Fixed => unset(),
+            Range::OfDirectory => harbor_settings::shown(book, self.name).unwrap_or_else(unset),
             Range::Flag
             | Range::Word(_)
             | Range::Number(..)
@@ -234,6 +235,7 @@ impl Range {
         let unless = |good: bool, why: &str| (!good).then(|| why.to_owned());
         match self {
             Self::Fixed => Some(NO_FEATURE.into()),
+            Self::OfDirectory => None,
             Self::Flag => unless(value.is_boolean(), "it must be true or false"),
             Self::Word(words) => {
                 let known = value.as_str().is_some_and(|text| words.contains(&text));
@@ -311,6 +313,9 @@ fn decide(
     let mut settings = BTreeMap::new();
     // Generated clients send `null` for each item that they leave alone.
     for (name, value) in wanted.iter().filter(|(_, value)| !value.is_null()) {
+        if name == harbor_settings::SEARCH_PASSWORD {
+            continue;
+        }
         if let Some(name) = UNSHOWN.into_iter().find(|unshown| unshown == name) {
             if is_empty(value) {
                 continue;
@@ -320,6 +325,9 @@ fn decide(
         }
         let item = ITEMS.iter().find(|item| item.name == name);
         let item = item.ok_or_else(|| ConfigurationError::Unknown(name.clone()))?;
+        if matches!(item.range, Range::OfDirectory) {
+            continue;
+        }
         // What this node shows of its own configuration does not bind the other sites yet.
         let is_own = item.name == TOKEN_MINUTES && book.configured(name).is_none() && *value != item.default.value();
         let is_undecided = item.name == WEBHOOKS_ON && book.configured(name).is_none();
@@ -340,7 +348,7 @@ impl Registry {
     pub fn configuration(&self, _permit: &SystemPermit, token_minutes: i64) -> Vec<Configured> {
         self.directory.read(|book| {
             let shown = |item: &Item| {
-                let is_set = book.configured(item.name).is_some();
+                let is_set = book.configured(item.name).is_some() || harbor_settings::shown(book, item.name).is_some();
                 let editable = (is_set || !FIXED_IN_0_2.contains(&item.name)) && !matches!(item.range, Range::Fixed);
                 let value = if item.name == WEBHOOKS_ON && !is_set {
                     json!(book.items().projects_with(RecordKind::WEBHOOK).next().is_some())
@@ -369,6 +377,7 @@ impl Registry {
         self.directory
             .change(&act, |draft| {
                 let settings = decide(draft.book, token_minutes, wanted)?;
+                self.configure_directory(draft, wanted)?;
                 Ok::<_, ConfigurationError>(draft.configure(&settings)?)
             })
             .await?;
@@ -446,10 +455,13 @@ mod tests {
     }
 
     /// Who obeys each item that can be set. Those of system.rs and the days of a robot are for clients to read.
-    const READERS: [(&str, &str); 18] = [
+    const READERS: [(&str, &str); 21] = [
         ("audit_log_forward_endpoint", include_str!("events/syslog.rs")),
+        ("auth_mode", include_str!("identity/harbor_settings.rs")),
         ("banner_message", include_str!("../../../src/http/api/system.rs")),
         (EVENTS_OFF, "obey_configuration"),
+        ("ldap_group_attach_parallel", include_str!("../../../wire/src/settings.rs")),
+        (OFFLINE_SETTING, include_str!("../directory/outside.rs")),
         ("notification_enable", include_str!("events/collect.rs")),
         ("project_creation_restriction", include_str!("../policy/gate.rs")),
         ("quota_per_project_enable", include_str!("governed/quota.rs")),
@@ -469,7 +481,8 @@ mod tests {
 
     #[test]
     fn each_item_that_can_be_set_has_a_reader() {
-        let editable = ITEMS.iter().filter(|item| !matches!(item.range, Range::Fixed)).map(|item| item.name);
+        let editable =
+            ITEMS.iter().filter(|item| !matches!(item.range, Range::Fixed | Range::OfDirectory)).map(|item| item.name);
         assert_eq!(editable.collect::<Vec<_>>(), READERS.map(|(name, _)| name));
         for (name, reader) in READERS.iter().filter(|(_, reader)| reader.contains('\n')) {
             assert!(reader.contains(name), "{name}");
@@ -490,9 +503,9 @@ mod tests {
             ("banner_message", json!("x".repeat(4097))),
             ("disabled_audit_log_event_types", json!("pull_artifact,fly_artifact")),
             ("disabled_audit_log_event_types", json!("purge_audit")),
-            ("auth_mode", json!("ldap_auth")),
+            ("auth_mode", json!("uaa_auth")),
             ("token_expiration", json!(-5)),
-            ("ldap_url", json!("ldap://x")),
+            ("uaa_endpoint", json!("https://x")),
             ("no_such_thing", json!(1)),
         ] {
             let error = set(name, bad).unwrap_err();

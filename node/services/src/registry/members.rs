@@ -8,7 +8,7 @@ use protocol::record::governed::{Entity, Member, MemberKey};
 
 use super::Registry;
 use super::projects::still;
-use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot};
+use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, GroupEntry, LDAP_GROUP, group_key};
 use crate::policy::roles::{ROLES, role_name, role_permissions};
 use crate::policy::{Permission, ProjectPermit, rights};
 
@@ -49,7 +49,7 @@ pub enum MemberSelector {
 }
 
 impl MemberSelector {
-    fn find(&self, book: &DirectorySnapshot) -> Result<Entity, DirectoryError> {
+    pub(super) fn find(&self, book: &DirectorySnapshot) -> Result<Entity, DirectoryError> {
         let absent = |what: &str, id: &u32| DirectoryError::Invalid(format!("there is no {what} {id}"));
         match self {
             Self::User(id) => book.user_by_id(*id).map(|_| Entity::User(*id)).ok_or_else(|| absent("user", id)),
@@ -61,8 +61,15 @@ impl MemberSelector {
                 book.group(name).map(|group| Entity::Group(group.is.id)).ok_or(DirectoryError::Absent("group"))
             }
             Self::GroupOf(dn) => {
-                let mut named = book.groups().filter(|group| group.is.dn.eq_ignore_ascii_case(dn));
-                named.next().map(|group| Entity::Group(group.is.id)).ok_or(DirectoryError::Absent("group"))
+                let source = book.implied_source(LDAP_GROUP, dn).unwrap_or_default();
+                let mapped = source.and_then(|source| book.groups_mapped_to(group_key(source, dn)).next());
+                // A provider's group may be called like a distinguished name.
+                let is_named = |group: &&GroupEntry| {
+                    group.is.dn.eq_ignore_ascii_case(dn)
+                        && (group.is.outside.is_none() || group.is.origin == LDAP_GROUP)
+                };
+                let group = mapped.or_else(|| book.groups().find(is_named));
+                group.map(|group| Entity::Group(group.is.id)).ok_or(DirectoryError::Absent("group"))
             }
         }
     }

@@ -26,6 +26,7 @@ mod forwarded_changes;
 pub mod governed;
 mod holders;
 mod home;
+pub mod identity;
 mod immutable;
 pub mod inspect;
 mod jobs;

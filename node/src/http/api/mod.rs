@@ -20,6 +20,7 @@ mod governed;
 #[cfg(test)]
 mod harbor_operations;
 mod icons;
+mod identity;
 mod inspect;
 mod job_service;
 mod jobs;

@@ -59,7 +59,7 @@ fn found(ask: &Ask<'_>, permit: &PersonPermit) -> Result<UserEntry, Error> {
     user.ok_or_else(|| error::not_found("user"))
 }
 
-fn asker<'a>(ask: &'a Ask<'_>) -> RequestOrigin<'a> {
+pub(super) fn asker<'a>(ask: &'a Ask<'_>) -> RequestOrigin<'a> {
     RequestOrigin { auth: ask.call.authenticator(), party: ask.call.party(), request: &ask.call.id }
 }
 

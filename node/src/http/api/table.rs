@@ -62,6 +62,7 @@ pub(crate) fn all() -> &'static [Route] {
             super::replication::ROUTES,
             super::bundle::ROUTES,
             super::scanners::ROUTES,
+            super::identity::ROUTES,
             jobs::ROUTES,
             super::gc::ROUTES,
             super::job_service::ROUTES,

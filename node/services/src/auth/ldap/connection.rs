@@ -230,7 +230,7 @@ fn explained(error: &LdapError) -> String {
     if let LdapError::Io { source } = error {
         return match source.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
             Some(tls @ rustls::Error::InvalidCertificate(_)) => {
-                format!("{tls}. Use the name that is in the certificate, and give its authority with --ca-file")
+                format!("{tls}. Use the name that is in the certificate, and give its authority with --certificates")
             }
             Some(tls) => format!("TLS failed: {tls}"),
             None => source.to_string(),

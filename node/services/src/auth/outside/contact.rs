@@ -67,14 +67,20 @@ impl Authenticator {
         serde_json::json!([servers, referral_servers, plain, insecure, bind_dn]).to_string()
     }
 
+    /// Where a search password is kept. Governed kinds name their secrets in this way.
+    #[must_use]
+    pub fn search_password_slot(directory: &LdapDirectory) -> SecretSlot {
+        let slot = SecretSlot::new(Self::SEARCH_PASSWORD, &format!("{}.{}", directory.created.0, directory.id));
+        slot.bound_to(Self::search_password_binding(directory))
+    }
+
     /// The password with which this site searches a directory: empty at an authority if searches are anonymous. `None`: this
     /// site does not ask the directory.
     pub async fn search_password(&self, directory: &LdapDirectory) -> Option<ClientSecret> {
         if directory.bind_dn.is_empty() {
             return self.parts.directory.may_govern().then(|| ClientSecret::new(""));
         }
-        let slot = SecretSlot::new(Self::SEARCH_PASSWORD, &format!("{}.{}", directory.created.0, directory.id));
-        let sealed = self.parts.store.secrets().get(&slot.bound_to(Self::search_password_binding(directory))).await;
+        let sealed = self.parts.store.secrets().get(&Self::search_password_slot(directory)).await;
         let bytes = sealed.inspect_err(|error| tracing::error!(%error, "a search password can't be read")).ok()??;
         String::from_utf8(bytes).ok().map(ClientSecret::new)
     }

@@ -135,7 +135,8 @@ impl Authenticator {
         outcome
     }
 
-    pub(super) async fn refresh_people(
+    /// Reads some people of a directory now.
+    pub(crate) async fn refresh_people(
         &self,
         directory: &LdapDirectory,
         people: Vec<UserEntry>,

@@ -48,6 +48,7 @@ mod exception;
 mod gate;
 mod immutable_rule;
 mod label;
+mod ldap_directory;
 mod placement_policy;
 mod quota;
 mod replication_request;
@@ -73,6 +74,7 @@ kinds! {
     immutable_rule::ImmutableRuleKind,
     scanner::ScannerKind,
     replication_rule::ReplicationRuleKind,
+    ldap_directory::LdapDirectoryKind,
 }
 
 pub use replication_request::RuleChange;

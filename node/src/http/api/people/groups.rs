@@ -91,9 +91,7 @@ pub(in crate::http::api) fn search(ask: &Ask<'_>) -> Result<Response, Error> {
 
 pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: UserGroupReq = ask.read().await?;
-    let (name, dn) = (asked.group_name.unwrap_or_default(), asked.ldap_group_dn.unwrap_or_default());
-    // One that is no kind of group is refused as such.
-    let origin = asked.group_type.and_then(|kind| u8::try_from(kind).ok()).unwrap_or_default();
-    let id = ask.call.registry().create_group(ask.system()?, &name, (origin, &dn), &ask.call.id).await?;
+    let (registry, auth) = (ask.call.registry(), ask.call.authenticator());
+    let id = Box::pin(registry.create_any_group(ask.system()?, auth, &asked, &ask.call.id)).await?;
     Ok(ask.created(&format!("/api/v2.0/usergroups/{id}")))
 }

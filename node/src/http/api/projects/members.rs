@@ -75,7 +75,9 @@ pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, 
     let asked: ProjectMember = ask.read().await?;
     // Who is there already is told so first, whatever the role, as Harbor does: 0 is none.
     let (who, role) = (who(&asked)?, role(asked.role_id).unwrap_or_default());
-    let made = ask.call.registry().add_member(ask.project()?, &who, None, role, &ask.call.id).await?;
+    let (registry, auth) = (ask.call.registry(), ask.call.authenticator());
+    let who = Box::pin(registry.onboard_member(ask.project()?, auth, who, &ask.call.id)).await?;
+    let made = registry.add_member(ask.project()?, &who, None, role, &ask.call.id).await?;
     let project = ask.matched.param("project_name_or_id").unwrap_or_default();
     Ok(ask.created(&format!("/api/v2.0/projects/{project}/members/{made}")))
 }

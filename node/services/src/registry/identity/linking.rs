@@ -1,0 +1,179 @@
+//! Moving accounts and groups between sources, and creating groups that belong to one. No state.
+
+use std::sync::Arc;
+
+use protocol::record::governed::SourceId;
+use wire::identity::{GroupLinkReq, UserLinkReq};
+use wire::people::UserGroupReq;
+
+use super::IdentityError;
+use super::lookup::ask;
+use crate::auth::{Authenticator, ClientSecret, check_rules};
+use crate::directory::{AccountLink, DirectoryError, LDAP_GROUP};
+use crate::policy::{AdminPermit, SystemPermit};
+use crate::registry::governed::invalid;
+use crate::registry::projects::still_administers;
+use crate::registry::{PeopleError, Registry, RequestOrigin};
+
+fn filled(text: Option<&String>) -> Option<&str> {
+    text.map(|text| text.trim()).filter(|text| !text.is_empty())
+}
+
+impl Registry {
+    /// Moves an account to a source, or makes it local. Whoever logs in there gets its roles, so only administrators may.
+    ///
+    /// # Errors
+    /// [`PeopleError`].
+    pub async fn link_user(
+        &self,
+        permit: &AdminPermit,
+        id: u32,
+        wanted: &UserLinkReq,
+        asker: RequestOrigin<'_>,
+    ) -> Result<(), PeopleError> {
+        if !self.directory.may_govern() {
+            return Err(DirectoryError::NotHere.into());
+        }
+        let user = self.directory.read(|book| book.user_by_id(id).cloned()).ok_or(DirectoryError::Absent("user"))?;
+        let act = self.act(permit.actor(), asker.request);
+        let Some(source) = self.directory.read(|book| book.source_or_local(&wanted.source))? else {
+            let password = wanted.password.as_ref().ok_or_else(|| invalid("a local account needs a password"))?;
+            let password = ClientSecret::new(password.reveal());
+            check_rules(&password)?;
+            let verifier = asker.auth.new_verifier(&password, asker.party).await?;
+            let unlink = self.directory.change(&act, |draft| {
+                still_administers(draft.book, permit)?;
+                draft.unlink_user(id, verifier.clone())
+            });
+            return Ok(unlink.await?);
+        };
+        if wanted.password.is_some() {
+            return Err(invalid("only a local account takes a password").into());
+        }
+        let present = user.is.outside.as_ref().map_or(&*user.name, |outside| &outside.login);
+        let login = filled(wanted.name.as_ref()).unwrap_or(present).to_owned();
+        let mut link =
+            AccountLink { source, subject: filled(wanted.id.as_ref()).unwrap_or_default().to_owned(), login };
+        let directory = self.directory_of(source).filter(|directory| !directory.disabled);
+        if let Some(directory) = directory.as_ref().filter(|_| link.subject.is_empty()) {
+            let login = link.login.clone();
+            match ask(asker.auth, directory, |mut session| async move { session.person_called(&login).await }).await {
+                Ok(Some(person)) => (link.subject, link.login) = (person.subject, person.login),
+                Ok(None) => {
+                    let why =
+                        format!("ldap/{} has nobody called {}: give their name there", directory.name, link.login);
+                    return Err(invalid(why).into());
+                }
+                // The next refresh or log-in finds the id.
+                Err(why) => tracing::info!(%why, "an account is linked by name, because its directory can't be asked"),
+            }
+        }
+        let change = self.directory.change(&act, |draft| {
+            still_administers(draft.book, permit)?;
+            draft.link_user(id, &link)
+        });
+        change.await?;
+        if let Some(directory) = directory.filter(|_| !link.subject.is_empty()) {
+            let linked = self.directory.read(|book| book.user_by_id(id).cloned()).into_iter().collect();
+            // For the groups. If this fails, the next refresh or log-in brings them.
+            drop(Box::pin(asker.auth.refresh_people(&directory, linked)).await);
+        }
+        Ok(())
+    }
+
+    /// Maps a group to a group of a source, or makes it local.
+    ///
+    /// # Errors
+    /// [`IdentityError`].
+    pub async fn link_group(
+        &self,
+        permit: &AdminPermit,
+        auth: &Authenticator,
+        (id, wanted): (u32, &GroupLinkReq),
+        request: &Arc<str>,
+    ) -> Result<(), IdentityError> {
+        if !self.directory.may_govern() {
+            return Err(DirectoryError::NotHere.into());
+        }
+        let group = self.directory.read(|book| book.group_by_id(id).cloned()).ok_or(DirectoryError::Absent("group"))?;
+        let to = match self.directory.read(|book| book.source_or_local(&wanted.source))? {
+            Some(source) => {
+                let has_dn = matches!(source, SourceId::Ldap(_)) && group.is.origin == LDAP_GROUP;
+                let own = if has_dn { group.is.dn.as_str() } else { &*group.name };
+                Some((
+                    source,
+                    self.full_group_name(auth, source, filled(wanted.source_group.as_ref()).unwrap_or(own)).await?,
+                ))
+            }
+            None => None,
+        };
+        let act = self.act(permit.actor(), request);
+        let change = self.directory.change(&act, |draft| {
+            still_administers(draft.book, permit)?;
+            draft.link_group(id, to.as_ref().map(|(source, name)| (*source, name.as_str())))
+        });
+        Ok(change.await?)
+    }
+
+    /// Creates a group, of a source if the request names or implies one. Returns its id.
+    ///
+    /// # Errors
+    /// [`IdentityError`].
+    pub async fn create_any_group(
+        &self,
+        permit: &SystemPermit,
+        auth: &Authenticator,
+        wanted: &UserGroupReq,
+        request: &Arc<str>,
+    ) -> Result<u32, IdentityError> {
+        if !self.directory.may_govern() {
+            return Err(DirectoryError::NotHere.into());
+        }
+        let (name, dn) = (wanted.group_name.as_deref().unwrap_or_default(), filled(wanted.ldap_group_dn.as_ref()));
+        // One that is no kind of group is refused as such.
+        let origin = wanted.group_type.and_then(|kind| u8::try_from(kind).ok()).unwrap_or_default();
+        let theirs = filled(wanted.source_group.as_ref()).or(dn).unwrap_or(name);
+        let source = self.directory.read(|book| match filled(wanted.source.as_ref()) {
+            Some(source) => book.source_or_local(source),
+            None => book.implied_source(origin, theirs),
+        })?;
+        let Some(source) = source else {
+            if filled(wanted.source_group.as_ref()).is_some() {
+                return Err(invalid("source_group needs a source").into());
+            }
+            return Ok(self.create_group(permit, name, (origin, dn.unwrap_or_default()), request).await?);
+        };
+        let theirs = self.full_group_name(auth, source, theirs).await?;
+        // Harbor's clients may give only the distinguished name.
+        let name = if name.is_empty() { &theirs } else { name };
+        let act = self.act(permit.actor(), request);
+        Ok(self.directory.change(&act, |draft| draft.create_outside_group(name, source, &theirs)).await?)
+    }
+
+    /// What a source calls a group. A directory is asked for the distinguished name of a short one.
+    async fn full_group_name(
+        &self,
+        auth: &Authenticator,
+        source: SourceId,
+        name: &str,
+    ) -> Result<String, IdentityError> {
+        let is_short = !name.is_empty() && !name.contains('=');
+        let Some(directory) = self.directory_of(source).filter(|_| is_short) else { return Ok(name.to_owned()) };
+        let short = name.to_owned();
+        let found =
+            ask(auth, &directory, |mut session| async move { session.groups_called(&short, true, 2).await }).await;
+        let found = found.map_err(|why| {
+            IdentityError::Unavailable(format!(
+                "the group {name} can't be looked up, so give its distinguished name: {why}"
+            ))
+        })?;
+        match &found[..] {
+            [group] => Ok(group.dn.clone()),
+            [] => Err(invalid(format!("ldap/{} has no group called {name}", directory.name)).into()),
+            [one, other, ..] => {
+                Err(invalid(format!("{name} means both {} and {}: give the distinguished name", one.dn, other.dn))
+                    .into())
+            }
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! Looking people and groups up in directories, and giving them accounts before anybody has logged in. No state.
+
+use std::sync::Arc;
+
+use protocol::record::governed::{LdapDirectory, SourceId};
+use wire::identity::{LdapFailedImportUser, LdapUser};
+use wire::people::UserGroup;
+
+use super::{IdentityError, lacks_password};
+use crate::auth::ldap::{GroupParents, LdapFailure, LdapGroup, LdapSession};
+use crate::auth::outside::refusal_words;
+use crate::auth::{Actor, Authenticator};
+use crate::directory::dn::normal_dn;
+use crate::directory::{DirectoryError, LDAP_GROUP, group_key};
+use crate::policy::{ProjectPermit, SystemPermit};
+use crate::registry::{MemberSelector, Registry};
+
+/// The most people or groups that one search of one directory returns.
+const MAX_FOUND: i32 = 500;
+/// The most people in one import.
+const MAX_IMPORTED: usize = 1000;
+
+/// Does `work` with a directory that this site has the search password of.
+pub(super) async fn ask<T, F>(
+    auth: &Authenticator,
+    directory: &LdapDirectory,
+    work: impl FnOnce(LdapSession) -> F + Send + 'static,
+) -> Result<T, LdapFailure>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, LdapFailure>> + Send + 'static,
+{
+    let password = auth.search_password(directory).await.ok_or_else(|| LdapFailure(lacks_password(directory)))?;
+    Box::pin(auth.with_directory((directory, password), Authenticator::directory_patience(directory), work)).await
+}
+
+impl Registry {
+    pub(super) fn open_directories(&self) -> Vec<LdapDirectory> {
+        self.directory.read(|book| book.ldap_directories().filter(|directory| !directory.disabled).cloned().collect())
+    }
+
+    fn some_directories(&self) -> Result<Vec<LdapDirectory>, DirectoryError> {
+        let none = "no directory is enabled: connect one with `portolan identity directory create`, or set auth_mode";
+        Some(self.open_directories()).filter(|all| !all.is_empty()).ok_or_else(|| DirectoryError::Invalid(none.into()))
+    }
+
+    /// People of all directories whose log-in names contain a text.
+    ///
+    /// # Errors
+    /// [`IdentityError`].
+    pub async fn search_directory_people(
+        &self,
+        _permit: &SystemPermit,
+        auth: &Authenticator,
+        part: &str,
+    ) -> Result<Vec<LdapUser>, IdentityError> {
+        let (directories, mut users) = (self.some_directories()?, Vec::new());
+        for directory in &directories {
+            let part = part.to_owned();
+            let found = ask(auth, directory, |mut session| async move { session.people_like(&part, MAX_FOUND).await });
+            for person in found.await? {
+                let person = person.described(directory, &[]);
+                let username =
+                    if directories.len() > 1 { format!("{}@{}", person.login, directory.name) } else { person.login };
+                users.push(LdapUser { username, realname: person.real_name, email: person.email });
+            }
+        }
+        Ok(users)
+    }
+
+    /// The group with a distinguished name, or else those whose short names contain a text.
+    ///
+    /// # Errors
+    /// [`IdentityError`].
+    pub async fn search_directory_groups(
+        &self,
+        _permit: &SystemPermit,
+        auth: &Authenticator,
+        (part, dn): (&str, &str),
+    ) -> Result<Vec<UserGroup>, IdentityError> {
+        if !dn.is_empty() && normal_dn(dn).is_none() {
+            return Err(DirectoryError::Invalid(format!("{dn:?} is no distinguished name")).into());
+        }
+        let mut groups = Vec::new();
+        for directory in self.some_directories()? {
+            let (part, dn, source) = (part.to_owned(), dn.to_owned(), SourceId::Ldap(directory.id));
+            let found = ask(auth, &directory, |mut session| async move {
+                if dn.is_empty() {
+                    return session.groups_called(&part, false, MAX_FOUND).await;
+                }
+                Ok(session.group_at(&dn).await?.into_iter().collect())
+            });
+            for LdapGroup { dn, name, .. } in found.await? {
+                let mapped = self.directory.read(|book| book.groups_mapped_to(group_key(source, &dn)).next().cloned());
+                groups.push(UserGroup {
+                    id: mapped.map_or(0, |group| group.is.id.into()),
+                    group_name: name,
+                    group_type: LDAP_GROUP.into(),
+                    ldap_group_dn: dn.clone(),
+                    source: Some(format!("ldap/{}", directory.name)),
+                    source_group: Some(dn),
+                });
+            }
+        }
+        Ok(groups)
+    }
+
+    /// Gives people of directories their accounts. Returns those who got none.
+    ///
+    /// # Errors
+    /// [`DirectoryError`] when nobody can be imported here.
+    pub async fn import_people(
+        &self,
+        permit: &SystemPermit,
+        auth: &Authenticator,
+        names: &[String],
+        request: &Arc<str>,
+    ) -> Result<Vec<LdapFailedImportUser>, DirectoryError> {
+        self.some_directories()?;
+        if !self.directory.may_govern() {
+            return Err(DirectoryError::NotHere);
+        }
+        if names.len() > MAX_IMPORTED {
+            return Err(DirectoryError::Invalid(format!("import at most {MAX_IMPORTED} people in one request")));
+        }
+        let (mut failed, mut away) = (Vec::new(), None);
+        for name in names {
+            let outcome = match away.clone() {
+                Some(why) => Err(IdentityError::Unavailable(why)),
+                None => self.import_person(permit.actor(), auth, name, request).await,
+            };
+            let error = match outcome {
+                Ok(Some(_)) => continue,
+                Ok(None) => "no directory has a person of this name".to_owned(),
+                Err(IdentityError::Unavailable(why)) => away.insert(why).clone(),
+                Err(IdentityError::Directory(error)) => error.to_string(),
+            };
+            failed.push(LdapFailedImportUser { uid: name.clone(), error });
+        }
+        Ok(failed)
+    }
+
+    /// The directories that a typed name may belong to, and the name there: `NAME@DIRECTORY` means one.
+    fn directories_for<'n>(&self, typed: &'n str) -> (Vec<LdapDirectory>, &'n str) {
+        let all = self.open_directories();
+        let named = typed.rsplit_once('@').and_then(|(login, suffix)| {
+            Some((vec![all.iter().find(|directory| directory.name.eq_ignore_ascii_case(suffix))?.clone()], login))
+        });
+        named.unwrap_or((all, typed))
+    }
+
+    /// Returns the name of the person's account; `None` if no directory has them.
+    async fn import_person(
+        &self,
+        actor: &Actor,
+        auth: &Authenticator,
+        typed: &str,
+        request: &Arc<str>,
+    ) -> Result<Option<String>, IdentityError> {
+        let (directories, login) = self.directories_for(typed);
+        for directory in directories {
+            let login = login.to_owned();
+            let found = ask(auth, &directory, |mut session| async move {
+                let Some(person) = session.person_called(&login).await? else { return Ok(None) };
+                let groups = session.groups_of(&person, &mut GroupParents::default()).await?;
+                Ok(Some((person.described(session.directory(), &groups), person.refused)))
+            });
+            let Some((person, refused)) = found.await? else { continue };
+            if let Some(why) = refused {
+                return Err(DirectoryError::Invalid(format!("{typed} {} in the directory", refusal_words(why))).into());
+            }
+            let act = self.act(actor, request);
+            return Ok(Some(self.directory.change(&act, |draft| draft.confirm_person(&person, None)).await?));
+        }
+        Ok(None)
+    }
+
+    /// Gives a new member of a project an account or a group first, if only a directory knows them so far.
+    ///
+    /// # Errors
+    /// [`IdentityError`].
+    pub async fn onboard_member(
+        &self,
+        permit: &ProjectPermit,
+        auth: &Authenticator,
+        who: MemberSelector,
+        request: &Arc<str>,
+    ) -> Result<MemberSelector, IdentityError> {
+        if !self.directory.may_govern() || self.directory.read(|book| who.find(book).is_ok()) {
+            return Ok(who);
+        }
+        if let MemberSelector::UserNamed(name) = &who {
+            let name = self.import_person(permit.actor(), auth, name, request).await?;
+            return Ok(name.map_or(who, MemberSelector::UserNamed));
+        }
+        let MemberSelector::GroupOf(dn) = &who else { return Ok(who) };
+        let Some(source) = self.directory.read(|book| book.implied_source(LDAP_GROUP, dn))? else { return Ok(who) };
+        let Some(directory) = self.directory_of(source).filter(|directory| !directory.disabled) else { return Ok(who) };
+        let wanted = dn.clone();
+        let found = ask(auth, &directory, |mut session| async move { session.group_at(&wanted).await }).await?;
+        let Some(group) = found else { return Ok(who) };
+        let act = self.act(permit.actor(), request);
+        let create = self.directory.change(&act, |draft| {
+            let names = [group.name.clone(), format!("{}@{}", group.name, directory.name)];
+            let free = names.iter().find(|name| draft.book.group(name).is_none()).unwrap_or(dn);
+            draft.create_outside_group(free, source, dn)
+        });
+        Ok(MemberSelector::Group(create.await?))
+    }
+}

@@ -1,0 +1,118 @@
+//! The administration of identity sources: listing and testing them, looking people up, and moving accounts and groups
+//! between them. Log-ins are in `auth::outside`. No state.
+
+pub(super) mod harbor_settings;
+mod linking;
+mod lookup;
+mod test;
+
+use std::time::Duration;
+
+use protocol::record::governed::{LdapDirectory, SourceId};
+use wire::identity::{DirectoryRefreshResp, IdentitySourceResp};
+
+use super::Registry;
+use crate::auth::Authenticator;
+use crate::auth::ldap::LdapFailure;
+use crate::auth::outside::{LoginFailure, RefreshOutcome};
+use crate::directory::{DirectoryError, DirectorySnapshot, source_kind};
+use crate::policy::AdminPermit;
+
+/// Why a request about a source was not carried out.
+#[derive(Debug, thiserror::Error)]
+pub enum IdentityError {
+    /// The source gave no usable answer.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The request is wrong or not allowed.
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+}
+
+impl From<LdapFailure> for IdentityError {
+    fn from(failure: LdapFailure) -> Self {
+        Self::Unavailable(failure.0)
+    }
+}
+
+/// What to do at a site that can't ask a directory.
+fn lacks_password(directory: &LdapDirectory) -> String {
+    if directory.bind_dn.is_empty() {
+        return format!("only authorities ask ldap/{}, because it has no search account: use --site", directory.name);
+    }
+    format!(
+        "this site has no password for the search account: `portolan identity directory edit {} --bind-password-file \
+         FILE`, or use --site with an authority that has it",
+        directory.name
+    )
+}
+
+impl Registry {
+    /// All sources, with what this site knows about reaching them.
+    pub async fn identity_sources(&self, _permit: &AdminPermit, auth: &Authenticator) -> Vec<IdentitySourceResp> {
+        let listed = |book: &DirectorySnapshot, source: SourceId| {
+            let (name, disabled) = book.source_state(source).unwrap_or_default();
+            let (SourceId::Ldap(id) | SourceId::Oidc(id)) = source;
+            IdentitySourceResp {
+                source: book.source_label(source),
+                kind: source_kind(source).into(),
+                id: id.into(),
+                name: name.into(),
+                disabled,
+                people: book.people_of(source).count() as u64,
+                groups: book.groups().filter(|group| group.is.outside.is_some_and(|it| it.source == source)).count()
+                    as u64,
+                state: if disabled { "disabled" } else { "enabled" }.into(),
+                has_problem: false,
+                refresh_time: None,
+            }
+        };
+        let all: Vec<_> = self.directory.read(|book| book.source_ids().map(|it| (it, listed(book, it))).collect());
+        let mut sources = Vec::new();
+        for (source, mut shown) in all {
+            if let Some(directory) = self.directory_of(source).filter(|directory| !directory.disabled) {
+                let contact = auth.directory_contact(directory.id);
+                shown.refresh_time = contact.refreshed.map(|at| wire::Time::at(Duration::from_millis(at.0)));
+                (shown.has_problem, shown.state) = match (auth.search_password(&directory).await, contact.failure) {
+                    (None, _) if self.directory.may_govern() => (true, lacks_password(&directory)),
+                    (None, _) => (false, "asked through an authority".into()),
+                    (Some(_), Some(why)) => (true, why),
+                    (Some(_), None) if contact.tried.is_some() => (false, "answers".into()),
+                    (Some(_), None) => (false, "not asked yet".into()),
+                };
+            }
+            sources.push(shown);
+        }
+        sources
+    }
+
+    fn directory_of(&self, source: SourceId) -> Option<LdapDirectory> {
+        let SourceId::Ldap(id) = source else { return None };
+        self.directory.read(|book| book.ldap_directory(id).cloned())
+    }
+
+    /// Reads all people of a directory now.
+    ///
+    /// # Errors
+    /// [`IdentityError`].
+    pub async fn refresh_directory(
+        &self,
+        _permit: &AdminPermit,
+        auth: &Authenticator,
+        id: u32,
+    ) -> Result<DirectoryRefreshResp, IdentityError> {
+        let directory = self.directory_of(SourceId::Ldap(id)).ok_or(DirectoryError::Absent("directory"))?;
+        if !self.directory.may_govern() {
+            return Err(DirectoryError::NotHere.into());
+        }
+        if directory.disabled {
+            return Err(DirectoryError::Invalid(format!("ldap/{} is disabled", directory.name)).into());
+        }
+        match Box::pin(auth.refresh_directory(&directory)).await {
+            Ok(RefreshOutcome { read, changed, refused, failed }) => {
+                Ok(DirectoryRefreshResp { read, changed, refused, failed })
+            }
+            Err(LoginFailure::Refused(why) | LoginFailure::Unavailable(why)) => Err(IdentityError::Unavailable(why)),
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! `portolan identity test`: the steps of a log-in, each with its outcome. It writes nothing. No state.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use protocol::record::governed::{Entity, LdapDirectory, SourceId};
+use wire::identity::{IdentityTest, IdentityTestGroup, IdentityTestReq, IdentityTestStep};
+
+use super::lookup::ask;
+use crate::auth::ldap::{GroupParents, LdapFailure, LdapGroup, LdapSession, PasswordVerdict, name_attribute};
+use crate::auth::outside::refusal_words;
+use crate::auth::{Authenticator, ClientSecret};
+use crate::directory::dn::group_base;
+use crate::directory::{DirectoryError, DirectorySnapshot, OutsidePerson, group_key};
+use crate::policy::AdminPermit;
+use crate::policy::roles::role_name;
+use crate::registry::Registry;
+use crate::registry::governed::invalid;
+
+/// The most mapped groups whose existence is checked.
+const MAX_CHECKED: usize = 200;
+
+/// The steps so far. They outlive a session that fails.
+#[derive(Clone, Debug, Default)]
+struct TestSteps(Arc<Mutex<Vec<IdentityTestStep>>>);
+
+impl TestSteps {
+    fn add(&self, step: &str, passed: bool, outcome: impl Into<String>) {
+        let step = IdentityTestStep { step: step.into(), passed, outcome: outcome.into() };
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(step);
+    }
+
+    fn all(&self) -> Vec<IdentityTestStep> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+/// What a directory is asked in a test.
+struct TestPlan {
+    steps: TestSteps,
+    /// The distinguished names of the mapped groups and of the administrators' groups.
+    mapped: BTreeSet<String>,
+    login: Option<String>,
+    password: Option<ClientSecret>,
+}
+
+type FoundPerson = Option<(OutsidePerson, Vec<LdapGroup>)>;
+
+impl TestPlan {
+    async fn run(self, mut session: LdapSession) -> Result<FoundPerson, LdapFailure> {
+        self.connection(&session);
+        let found = async {
+            self.bases(&mut session).await?;
+            self.person(&mut session).await
+        };
+        let found = found.await.unwrap_or_else(|(step, LdapFailure(why))| {
+            self.steps.add(step, false, why);
+            None
+        });
+        session.notes().iter().for_each(|note| self.steps.add("note", true, note));
+        Ok(found)
+    }
+
+    fn connection(&self, session: &LdapSession) {
+        let (directory, server) = (session.directory(), session.server());
+        let protection = match (server.ldaps, directory.plain, directory.insecure) {
+            (false, true, _) => "WITHOUT encryption",
+            (_, _, true) => "with TLS, but the certificate is NOT checked",
+            (true, _, false) => "with TLS",
+            (false, false, false) => "with StartTLS",
+        };
+        let kind = if session.is_active_directory() { "Active Directory" } else { "LDAP server" };
+        self.steps.add("connect", true, format!("{server} ({kind}), {protection}"));
+        let account = if directory.bind_dn.is_empty() { "anonymous" } else { &directory.bind_dn };
+        self.steps.add("search account", true, account);
+    }
+
+    async fn bases(&self, session: &mut LdapSession) -> Result<(), (&'static str, LdapFailure)> {
+        let directory = session.directory().clone();
+        session.check_base(&directory.base_dn).await.map_err(|why| ("people", why))?;
+        if session.people_like("", 1).await.map_err(|why| ("people", why))?.is_empty() {
+            let why = format!(
+                "nobody below {} has {} and passes the filter: check --base-dn, --scope, --filter and --name-attribute",
+                directory.base_dn,
+                name_attribute(session)
+            );
+            return Err(("people", LdapFailure(why)));
+        }
+        self.steps.add("people", true, format!("below {}, by {}", directory.base_dn, name_attribute(session)));
+        let base = group_base(&directory);
+        session.check_base(&base).await.map_err(|why| ("groups", why))?;
+        self.steps.add("groups", true, format!("below {base}; mapped: {}", self.mapped.len()));
+        for dn in self.mapped.iter().take(MAX_CHECKED) {
+            if session.group_at(dn).await.map_err(|why| ("groups", why))?.is_none() {
+                self.steps.add(
+                    "mapped group",
+                    false,
+                    format!("{dn} is not found, or --group-base-dn or --group-filter excludes it"),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn person(&self, session: &mut LdapSession) -> Result<FoundPerson, (&'static str, LdapFailure)> {
+        let Some(login) = &self.login else { return Ok(None) };
+        let Some(person) = session.person_called(login).await.map_err(|why| ("find", why))? else {
+            let why = format!("nobody has {}={login} and passes the filter", name_attribute(session));
+            return Err(("find", LdapFailure(why)));
+        };
+        self.steps.add("find", true, format!("{}, with the id {}", person.dn(), person.subject));
+        let verdict = match &self.password {
+            Some(password) => Some(session.check_password(&person, password).await.map_err(|why| ("password", why))?),
+            None => person.refused.map(PasswordVerdict::Refused),
+        };
+        match verdict {
+            None => self.steps.add("state", true, "active; no password was checked"),
+            Some(PasswordVerdict::Right) => self.steps.add("password", true, "accepted"),
+            Some(PasswordVerdict::Wrong(why)) => self.steps.add("password", false, why),
+            Some(PasswordVerdict::Refused(why)) => {
+                self.steps.add("state", false, format!("the account {} in the directory", refusal_words(why)));
+            }
+        }
+        let groups =
+            session.groups_of(&person, &mut GroupParents::default()).await.map_err(|why| ("member of", why))?;
+        let nested = groups.iter().filter(|group| group.depth > 0).count();
+        self.steps.add("member of", true, format!("groups: {}, through other groups: {nested}", groups.len()));
+        Ok(Some((person.described(session.directory(), &groups), groups)))
+    }
+}
+
+/// A group of a source, with the group that is mapped to it and the roles of that one.
+pub(super) fn mapping(
+    book: &DirectorySnapshot,
+    source: SourceId,
+    name: &str,
+    makes_administrators: bool,
+) -> IdentityTestGroup {
+    let group = book.groups_mapped_to(group_key(source, name)).next();
+    let mut gives: Vec<String> =
+        makes_administrators.then(|| "administrator of the system".into()).into_iter().collect();
+    for project in group.iter().flat_map(|_| book.projects()) {
+        let is_its = |entity| group.is_some_and(|group| entity == Entity::Group(group.is.id));
+        for (key, member) in book.members(&project.scope).filter(|(key, _)| is_its(key.entity)) {
+            let role = crate::registry::members::weakest(member).unwrap_or_default();
+            let role = role_name(role).or_else(|| book.role_by_id(role).map(|role| &*role.name)).unwrap_or("(deleted)");
+            let part = key.repositories.as_ref().map(|pattern| format!("/{pattern}")).unwrap_or_default();
+            gives.push(format!("{role} in {}{part}", project.name));
+        }
+    }
+    let group = group.map(|group| group.name.to_string()).unwrap_or_default();
+    IdentityTestGroup { source_group: name.to_owned(), nested: false, group, gives }
+}
+
+impl Registry {
+    /// Tests a source, and a person there.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Invalid`] when the request means no one source. A step that fails is part of the answer.
+    pub async fn test_identity(
+        &self,
+        _permit: &AdminPermit,
+        auth: &Authenticator,
+        wanted: &IdentityTestReq,
+    ) -> Result<IdentityTest, DirectoryError> {
+        let typed = wanted.username.as_deref().filter(|name| !name.is_empty());
+        let password = wanted.password.as_ref().map(|password| ClientSecret::new(password.reveal()));
+        let (sources, login) = self.directory.read(|book| tested(book, wanted.source.as_deref(), typed))?;
+        let mut last = IdentityTest::default();
+        for source in sources {
+            last = match source {
+                SourceId::Ldap(_) => {
+                    let directory = self.directory_of(source).ok_or(DirectoryError::Absent("directory"))?;
+                    Box::pin(self.test_directory(auth, &directory, login.clone(), password.clone())).await
+                }
+                SourceId::Oidc(_) => return Err(DirectoryError::Absent("directory")),
+            };
+            // A log-in stops at the first directory that knows the name.
+            if last.steps.iter().any(|step| step.step == "find" && step.passed) {
+                break;
+            }
+        }
+        Ok(last)
+    }
+
+    async fn test_directory(
+        &self,
+        auth: &Authenticator,
+        directory: &LdapDirectory,
+        login: Option<String>,
+        password: Option<ClientSecret>,
+    ) -> IdentityTest {
+        let (source, steps) = (SourceId::Ldap(directory.id), TestSteps::default());
+        if directory.disabled {
+            steps.add("source", false, "the directory is disabled, so nobody logs in through it");
+        }
+        let mut mapped = directory.admin_groups.clone();
+        self.directory.read(|book| {
+            let own = book.groups().filter(|group| group.is.outside.is_some_and(|it| it.source == source));
+            mapped.extend(own.map(|group| group.is.dn.clone()));
+        });
+        let plan = TestPlan { steps: steps.clone(), mapped, login, password };
+        let found = ask(auth, directory, |session| plan.run(session)).await.unwrap_or_else(|LdapFailure(why)| {
+            steps.add("connect", false, why);
+            None
+        });
+        let mut groups = Vec::new();
+        if let Some((person, theirs)) = found {
+            self.test_account(&steps, &person);
+            for group in theirs {
+                let makes_administrators = group.makes_administrators(directory);
+                let shown = self.directory.read(|book| mapping(book, source, &group.dn, makes_administrators));
+                groups.push(IdentityTestGroup { nested: group.depth > 0, ..shown });
+            }
+            groups.sort_by_key(|group| (group.gives.is_empty(), group.group.is_empty(), group.source_group.clone()));
+        }
+        let steps = steps.all();
+        let source = self.directory.read(|book| book.source_label(source));
+        IdentityTest { source, passed: steps.iter().all(|step| step.passed), steps, groups }
+    }
+
+    /// The account that a log-in would use or create.
+    fn test_account(&self, steps: &TestSteps, person: &OutsidePerson) {
+        let known =
+            self.directory.read(|book| book.account_for(person.source, &person.subject, &person.login).cloned());
+        match (known, self.directory.consider(|draft| draft.confirm_person(person, None))) {
+            (Some(user), _) if user.is.disabled => {
+                steps.add("account", false, format!("{0} is disabled here: `portolan user enable {0}`", user.name));
+            }
+            (Some(user), _) => steps.add("account", true, user.name.to_string()),
+            (None, Ok(name)) if name == person.login => {
+                steps.add("account", true, format!("the first log-in creates {name}"))
+            }
+            (None, Ok(name)) => {
+                let outcome = format!(
+                    "the name {} is taken or not allowed, so this person logs in as {name}. If it is their own account, \
+                     use `portolan identity link`",
+                    person.login
+                );
+                steps.add("account", true, outcome);
+            }
+            (None, Err(error)) => steps.add("account", false, error.to_string()),
+        }
+    }
+}
+
+/// The sources to try, and the name to look up. Without a source, the name is that of a source, or else a person's.
+fn tested(
+    book: &DirectorySnapshot,
+    source: Option<&str>,
+    typed: Option<&str>,
+) -> Result<(Vec<SourceId>, Option<String>), DirectoryError> {
+    let typed = match (source.filter(|source| !source.is_empty()), typed) {
+        (Some(source), _) => return Ok((vec![book.source_named(source)?], typed.map(str::to_owned))),
+        (None, None) => return Err(invalid("name a source or a person to test")),
+        (None, Some(typed)) => typed,
+    };
+    if let Some(login) = book.directory_login(typed) {
+        let open = book.ldap_directories().filter(|it| !it.disabled && login.directory.is_none_or(|id| id == it.id));
+        return Ok((open.map(|directory| SourceId::Ldap(directory.id)).collect(), Some(login.login)));
+    }
+    match book.person_called(typed).map(|user| &user.is.outside) {
+        Some(Some(outside)) => Ok((vec![outside.source], Some(outside.login.clone()))),
+        Some(None) => Err(invalid(format!(
+            "{typed} is a local account, so no source is asked about it: to look the name up in one, name the source too"
+        ))),
+        None => Err(invalid(format!("there is no source or account {typed}, and no directory is enabled"))),
+    }
+}
