@@ -24,6 +24,7 @@ mod findings;
 mod governed;
 mod group;
 mod habits;
+mod identity;
 mod import;
 mod job;
 mod key;
@@ -225,6 +226,9 @@ enum Command {
     /// Manage groups of users.
     #[command(subcommand)]
     Group(group::Group),
+    /// Connect directories and identity providers, test them, and move people between them.
+    #[command(subcommand)]
+    Identity(identity::Identity),
     /// Manage robots: accounts for programs.
     #[command(subcommand)]
     Robot(robot::Robot),
@@ -413,6 +417,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Mirror(mirror) => mirror.run(session),
         Command::User(user) => user.run(session),
         Command::Group(group) => group.run(session),
+        Command::Identity(identity) => identity.run(session),
         Command::Robot(robot) => robot.run(session),
         Command::Key(key) => key.run(session),
         Command::CredentialProvider(provider) => provider.run(session),

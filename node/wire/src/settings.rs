@@ -7,8 +7,41 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// Settings that version 0.2 showed as not editable. They can be set, and show as editable from then on.
-pub const FIXED_IN_0_2: &[&str] =
-    &["audit_log_forward_endpoint", "notification_enable", "scanner_skip_update_pulltime", "token_expiration"];
+pub const FIXED_IN_0_2: &[&str] = &[
+    "audit_log_forward_endpoint",
+    "auth_mode",
+    "ldap_base_dn",
+    "ldap_filter",
+    "ldap_group_admin_dn",
+    "ldap_group_attach_parallel",
+    "ldap_group_attribute_name",
+    "ldap_group_base_dn",
+    "ldap_group_membership_attribute",
+    "ldap_group_search_filter",
+    "ldap_group_search_scope",
+    "ldap_scope",
+    "ldap_search_dn",
+    "ldap_timeout",
+    "ldap_uid",
+    "ldap_url",
+    "ldap_verify_cert",
+    "notification_enable",
+    "oidc_admin_group",
+    "oidc_auto_onboard",
+    "oidc_client_id",
+    "oidc_endpoint",
+    "oidc_extra_redirect_parms",
+    "oidc_group_filter",
+    "oidc_groups_claim",
+    "oidc_logout",
+    "oidc_name",
+    "oidc_scope",
+    "oidc_user_claim",
+    "oidc_verify_cert",
+    "primary_auth_mode",
+    "scanner_skip_update_pulltime",
+    "token_expiration",
+];
 
 /// A setting: its value, and whether the API can change it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -62,6 +95,21 @@ pub struct Configurations {
     pub banner_message: Option<String>,
     pub disabled_audit_log_event_types: Option<String>,
     pub webhook_allowed_networks: Option<String>,
+    pub oidc_admin_group: Option<String>,
+    /// Kept for Harbor's clients. Accounts are always created at the first log-in.
+    pub oidc_auto_onboard: Option<bool>,
+    pub oidc_client_id: Option<String>,
+    pub oidc_endpoint: Option<String>,
+    pub oidc_extra_redirect_parms: Option<String>,
+    pub oidc_group_filter: Option<String>,
+    pub oidc_groups_claim: Option<String>,
+    pub oidc_logout: Option<bool>,
+    pub oidc_name: Option<String>,
+    pub oidc_scope: Option<String>,
+    pub oidc_user_claim: Option<String>,
+    pub oidc_verify_cert: Option<bool>,
+    /// Kept at the authority that receives it, and never shown.
+    pub oidc_client_secret: Option<crate::Hidden>,
 }
 
 /// The current settings.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
+use protocol::record::RecordKind;
 use serde_json::Value;
 
 use crate::plain::line;
@@ -143,7 +144,11 @@ impl Kind {
         match (in_project, spec.access) {
             (true, _) => Self::ProjectItem(spec),
             (false, KindAccess::Administrator) => Self::RightsItem(spec),
-            (false, _) if spec.record.0 == protocol::record::RecordKind::WORKLOAD_TRUST.0 => Self::RobotItem(spec),
+            // Groups name their sources.
+            (false, _) if matches!(spec.record, RecordKind::LDAP_DIRECTORY | RecordKind::OIDC_PROVIDER) => {
+                Self::RightsItem(spec)
+            }
+            (false, _) if matches!(spec.record, RecordKind::WORKLOAD_TRUST) => Self::RobotItem(spec),
             (false, _) => Self::SystemItem(spec),
         }
     }

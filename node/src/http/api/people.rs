@@ -53,7 +53,7 @@ fn found(ask: &Ask<'_>, permit: &PersonPermit) -> Result<UserEntry, Error> {
     user.ok_or_else(|| error::not_found("user"))
 }
 
-fn asker<'a>(ask: &'a Ask<'_>) -> RequestOrigin<'a> {
+pub(super) fn asker<'a>(ask: &'a Ask<'_>) -> RequestOrigin<'a> {
     RequestOrigin { auth: ask.call.authenticator(), party: ask.call.party(), request: &ask.call.id }
 }
 
@@ -73,7 +73,7 @@ fn shown(ask: &Ask<'_>, user: &UserEntry) -> UserResp {
         admin_role_in_auth: user.is.outside.as_ref().is_some_and(|outside| outside.administrator),
         disabled: user.is.disabled,
         login_at: login_at.unwrap_or_default(),
-        oidc_user_meta: None,
+        oidc_user_meta: ask.visible(|directory| directory.oidc_user(user)),
         identity: ask.visible(|directory| directory.identity(user)),
         creation_time: time(user.is.created),
         update_time: time(user.is.updated),

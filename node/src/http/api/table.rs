@@ -62,6 +62,7 @@ pub(crate) fn all() -> &'static [Route] {
             super::replication::ROUTES,
             super::bundle::ROUTES,
             super::scanners::ROUTES,
+            super::identity::ROUTES,
             super::access_keys::ROUTES,
             super::oidc::ROUTES,
             jobs::ROUTES,

@@ -48,6 +48,7 @@ mod exception;
 mod gate;
 mod immutable_rule;
 mod label;
+mod ldap_directory;
 mod oidc_provider;
 mod placement_policy;
 mod quota;
@@ -77,6 +78,7 @@ kinds! {
     oidc_provider::OidcProviderKind,
     workload_trust::WorkloadTrustKind,
     replication_rule::ReplicationRuleKind,
+    ldap_directory::LdapDirectoryKind,
 }
 
 pub use replication_request::RuleChange;

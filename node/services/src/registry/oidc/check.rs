@@ -1,7 +1,9 @@
 //! Tests of a provider for administrators. They change nothing. No state.
 
+use std::sync::PoisonError;
+
 use protocol::record::governed::{OidcProvider, SourceId};
-use wire::identity::IdentityTestStep;
+use wire::identity::{IdentityTest, IdentityTestStep};
 use wire::oidc::OidcPingReq;
 
 use super::CALLBACK_PATH;
@@ -9,16 +11,18 @@ use super::client::{ProviderClient, endpoint};
 use super::issuer::{IssuerClient, check_issuer_url};
 use super::person::groups_claim;
 use super::refresh::period;
+use crate::directory::DirectoryError;
 use crate::policy::AdminPermit;
 use crate::registry::Registry;
 use crate::registry::governed::show_period;
+use crate::registry::identity::test::mapping;
 
 /// The steps of a test so far.
 #[derive(Debug, Default)]
-pub(in crate::registry) struct ProviderTest {
-    pub(in crate::registry) steps: Vec<IdentityTestStep>,
+struct ProviderTest {
+    steps: Vec<IdentityTestStep>,
     /// The person's groups as the provider names them.
-    pub(in crate::registry) groups: Vec<String>,
+    groups: Vec<String>,
 }
 
 impl ProviderTest {
@@ -42,14 +46,44 @@ impl Registry {
     }
 
     /// Tries what can be tried without a browser, and tells what is known of the person `name`.
-    pub(in crate::registry) async fn test_provider(&self, provider: &OidcProvider, name: Option<&str>) -> ProviderTest {
-        let mut test = ProviderTest::default();
-        if Box::pin(self.test_client(provider, &mut test)).await.is_some()
+    pub(in crate::registry) async fn test_provider(
+        &self,
+        id: u32,
+        name: Option<&str>,
+    ) -> Result<IdentityTest, DirectoryError> {
+        let provider =
+            self.directory.read(|book| book.oidc_provider(id).cloned()).ok_or(DirectoryError::Absent("provider"))?;
+        let (source, mut test) = (SourceId::Oidc(id), ProviderTest::default());
+        if provider.disabled {
+            test.note::<()>("source", Err("the provider is disabled, so nobody logs in through it"));
+        }
+        if Box::pin(self.test_client(&provider, &mut test)).await.is_some()
             && let Some(name) = name
         {
-            self.test_person(provider, name, &mut test).await;
+            self.test_person(&provider, name, &mut test).await;
         }
-        test
+        self.directory.read(|book| {
+            let shown = |group: &String| mapping(book, source, group, provider.admin_groups.contains(group));
+            let mut groups: Vec<_> = test.groups.iter().map(shown).collect();
+            groups.sort_by_key(|group| (group.gives.is_empty(), group.group.is_empty(), group.source_group.clone()));
+            let passed = test.steps.iter().all(|step| step.passed);
+            Ok(IdentityTest { source: book.source_label(source), passed, steps: test.steps, groups })
+        })
+    }
+
+    /// Whether this site has a problem with a provider, and its state in words. Nobody is asked for this.
+    pub(in crate::registry) async fn provider_state(&self, id: u32) -> (bool, String) {
+        let provider = self.directory.read(|book| book.oidc_provider(id).cloned()).unwrap_or_default();
+        let has_secret =
+            provider.public_client || self.client_secret(&provider).await.is_ok_and(|secret| secret.is_some());
+        let last = self.oidc.last_failures.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
+        match (self.directory.may_govern(), has_secret, last) {
+            (false, _, _) => (false, "asked through an authority".into()),
+            (true, false, _) => (true, NO_SECRET.into()),
+            (true, true, None) => (false, "not asked yet".into()),
+            (true, true, Some(None)) => (false, "answers".into()),
+            (true, true, Some(Some(why))) => (true, why),
+        }
     }
 
     async fn test_client(&self, provider: &OidcProvider, test: &mut ProviderTest) -> Option<()> {
@@ -62,10 +96,7 @@ impl Registry {
             ((), text)
         });
         test.note("discovery", described)?;
-        let client = self.provider_client(provider.clone()).await.map_err(|_| {
-            "this site is no authority with the client secret, so it hands log-ins to one: run the test there, or give \
-             the secret to an authority with `portolan identity provider edit NAME --client-secret-file FILE`"
-        });
+        let client = self.provider_client(provider.clone()).await.map_err(|_| NO_SECRET);
         let kind =
             if provider.public_client { "the client needs no secret" } else { "this site has the client secret" };
         let client = test.note("secret", client.map(|client| (client, kind.to_owned())))?;
@@ -114,6 +145,8 @@ impl Registry {
     }
 }
 
+const NO_SECRET: &str = "this site is no authority with the client secret, so it hands log-ins to one. An authority gets the \
+                         secret by `portolan identity provider edit NAME --client-secret-file FILE`";
 const NO_TOKEN: &str = "this site has no refresh token. Unless another authority has one, groups change only at a log-in, and \
                         keys work for the offline period after it. Allow the scope offline_access; some providers also \
                         need --parameter prompt=consent";

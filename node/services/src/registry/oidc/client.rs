@@ -77,7 +77,7 @@ impl Registry {
 
     pub(super) async fn describe_provider(&self, provider: &OidcProvider) -> Result<Arc<Described>, IssuerError> {
         let http = IssuerClient::new(&provider.issuer, &provider.certificates, provider.insecure);
-        let (discovery, keys) = Box::pin(http.discover(self)).await?;
+        let (discovery, keys) = self.oidc.noted(provider.id, Box::pin(http.discover(self)).await)?;
         let described =
             Arc::new(Described { provider: provider.clone(), at: self.clock.monotonic(), http, discovery, keys });
         self.oidc.described.lock().unwrap_or_else(PoisonError::into_inner).insert(provider.id, Arc::clone(&described));
@@ -136,7 +136,8 @@ impl ProviderClient<'_> {
         let mut pairs = pairs.to_vec();
         pairs.extend(login.is_none().then_some(("client_id", id)));
         pairs.extend(secret.filter(|_| secret_in_form).map(|secret| ("client_secret", secret)));
-        let (status, body) = self.described.http.send(self.registry, url, login, Some(form(pairs))).await?;
+        let answer = self.described.http.send(self.registry, url, login, Some(form(pairs))).await;
+        let (status, body) = self.registry.oidc.noted(self.provider.id, answer)?;
         let is_final = !status.is_server_error() && status != StatusCode::TOO_MANY_REQUESTS;
         let said = |text: &str| quoted(&secret.map_or_else(|| text.to_owned(), |secret| text.replace(secret, "*****")));
         match body["error"].as_str() {

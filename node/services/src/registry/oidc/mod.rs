@@ -14,7 +14,7 @@ mod relay;
 mod steps;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use ground::workers::places::{WorkLimits, WorkSlots};
 use serde::{Deserialize, Serialize};
@@ -32,6 +32,8 @@ const STEPS: WorkLimits = WorkLimits { places: 32, places_each: 8, waiting: 1024
 pub(super) struct OidcState {
     /// By the id of the provider.
     described: Mutex<HashMap<u32, Arc<client::Described>>>,
+    /// By the same id: why the last request to it failed, if it did.
+    last_failures: Mutex<HashMap<u32, Option<String>>>,
     steps: WorkSlots,
     /// Held while a person's account and refresh token are written.
     renewals: tokio::sync::Mutex<refresh::Renewals>,
@@ -39,7 +41,21 @@ pub(super) struct OidcState {
 
 impl Default for OidcState {
     fn default() -> Self {
-        Self { described: Mutex::default(), steps: WorkSlots::new(STEPS), renewals: tokio::sync::Mutex::default() }
+        Self {
+            described: Mutex::default(),
+            last_failures: Mutex::default(),
+            steps: WorkSlots::new(STEPS),
+            renewals: tokio::sync::Mutex::default(),
+        }
+    }
+}
+
+impl OidcState {
+    /// Notes the outcome of a request to a provider, and passes it on.
+    fn noted<T>(&self, provider: u32, outcome: Result<T, IssuerError>) -> Result<T, IssuerError> {
+        let failure = outcome.as_ref().err().map(ToString::to_string);
+        self.last_failures.lock().unwrap_or_else(PoisonError::into_inner).insert(provider, failure);
+        outcome
     }
 }
 
