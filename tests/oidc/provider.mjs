@@ -82,7 +82,8 @@ function start(number) {
     rotateRefreshToken: true,
     features: { devInteractions: { enabled: true }, deviceFlow: { enabled: true } },
     cookies: { keys: ['of the tests'] },
-    findAccount: async (_, sub) => state.people[sub] && { accountId: sub, claims: async () => ({ sub, ...state.people[sub] }) },
+    findAccount: async (_, sub) =>
+      state.people[sub] ? { accountId: sub, claims: async () => ({ sub, ...state.people[sub] }) } : undefined,
   });
   provider.use(async (context, next) => {
     await next();

@@ -22,7 +22,7 @@ pub struct AccountLink {
 }
 
 impl DirectoryDraft<'_> {
-    /// Gives an account to a person at a source. Its password and its log-ins end.
+    /// Gives an account to a person at a source. Its password, its keys and its log-ins end.
     ///
     /// # Errors
     /// [`DirectoryError::Refused`] for the built-in administrator, [`DirectoryError::Exists`] if the person has an account.
@@ -48,6 +48,7 @@ impl DirectoryDraft<'_> {
             Some(_) if subject.is_empty() || book.person_of(source, &subject).is_some() => return Ok(()),
             Some(_) | None => {}
         }
+        self.delete_access_keys(id)?;
         let mut user = self.detached(old);
         let groups = BTreeSet::new();
         user.outside = Some(OutsideAccount {
@@ -72,6 +73,7 @@ impl DirectoryDraft<'_> {
         if old.is.outside.is_none() {
             return Err(DirectoryError::Invalid(format!("{} is a local account already", old.name)));
         }
+        self.delete_access_keys(id)?;
         let user = User { verifier: Some(commitment(&verifier)), ..self.detached(old) };
         self.keep(verifier_name(&old.name, &user), Some(verifier));
         self.put_outside(&old.name, Some(&old.is), user);

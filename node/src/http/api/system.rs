@@ -145,6 +145,12 @@ mod tests {
         assert_eq!(named, crate::registry::configuration_items().collect::<Vec<_>>());
         let schema = schemars::schema_for!(Configurations).to_value();
         let settable = schema["properties"].as_object().unwrap();
-        assert!(settable.keys().all(|name| named.contains(name) || name == "ldap_search_password"), "{settable:?}");
+        assert!(
+            settable
+                .keys()
+                .all(|name| named.contains(name)
+                    || ["ldap_search_password", "oidc_client_secret"].contains(&name.as_str())),
+            "{settable:?}"
+        );
     }
 }
