@@ -15,6 +15,7 @@ mod clients;
 mod conformance;
 mod crash;
 mod deploy;
+mod directories;
 mod events;
 mod flaws;
 mod garbage;

@@ -67,7 +67,7 @@ fn until_shut_out(node: &TestNode, name: &str, password: &str) {
 }
 
 /// Whether any file below holds how this person's password is checked.
-fn knows_password(data: &Path, name: &str) -> bool {
+pub(crate) fn knows_password(data: &Path, name: &str) -> bool {
     let ends = format!(".{name}");
     let is_key = |rest: &[u8]| {
         let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();

@@ -21,6 +21,7 @@ pub mod port;
 pub mod process;
 pub mod push;
 pub mod scanning;
+pub mod slapd;
 pub mod tls;
 pub mod tools;
 pub mod uplink;

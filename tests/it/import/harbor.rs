@@ -278,3 +278,41 @@ fn a_harbor_comes_over_as_it_answers() {
     assert_whole(&robot, "harbourside/till/app", "1.0", &one.manifest);
     assert_whole(&robot, "harbourside/till/app", &two.digest, &two.manifest);
 }
+
+#[test]
+fn the_people_and_groups_of_a_harbors_directory_come_over_linked() {
+    let Some(ldap) = crate::directories::directory() else { return };
+    ldap.add_person("deck", "deck-password");
+    let (settings, devs) = (crate::directories::harbor::settings(&ldap), tests::slapd::group("devs"));
+    let there = There::new(move |asked| {
+        let items = settings.as_object().unwrap().iter();
+        let group = |id, name, dn: &str| json!({ "id": id, "group_name": name, "group_type": 1, "ldap_group_dn": dn });
+        let member =
+            |name, kind| json!({ "entity_name": name, "entity_type": kind, "role_id": 2, "role_name": "developer" });
+        Answer::json(&match asked.target.split('?').next().unwrap() {
+            "/api/v2.0/configurations" => items.map(|(name, it)| (name.clone(), json!({ "value": it }))).collect(),
+            "/api/v2.0/usergroups" => {
+                json!([group(1, "devs", &devs), group(2, "ops", "cn=ops,o=a"), group(3, "ops", "cn=ops,o=b")])
+            }
+            "/api/v2.0/projects/harbourside/members" => {
+                json!([member("deck", "u"), member("devs", "g"), member("ops", "g")])
+            }
+            _ => return harbor(asked, &json!([])).unwrap_or(Answer::new(404, &[], "")),
+        })
+    });
+    let node = TestNode::plain();
+    let from =
+        ["harbor", &there.url(), "--login", "admin", "--secret-file", &secret(&node, "Harbor12345"), "--no-content"];
+    for linked in [json!(["deck"]), json!([])] {
+        let (exit, done) = import(&node, &from);
+        let (governed, left) = (&done["governed"], done["governed"]["left"].to_string());
+        assert_eq!((exit, &governed["directory"]["linked_accounts"]), (Some(0), &linked), "{done}");
+        assert!(governed["disabled_accounts"] == json!([]) && left.contains("group ops: it is not mapped"), "{done}");
+    }
+    node.cli(&["identity", "directory", "edit", "harbor", "--bind-password-file", &ldap.password_file()])
+        .expect_success();
+    for (name, password) in [("deck", "deck-password"), ("ada", "ada-password")] {
+        crate::mesh_accounts::until_let_in(&node, name, password);
+        node.web().signed_in(name, password).send("POST", "/v2/harbourside/new/blobs/uploads/", &[], &[]).expect(202);
+    }
+}

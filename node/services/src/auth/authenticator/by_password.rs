@@ -167,7 +167,7 @@ impl Authenticator {
     ) -> Result<Checking, AuthError> {
         let Claim { name, marks, account } = claim;
         if let Account::Directory(login) = account {
-            return Box::pin(self.ask_directory(login, marks, password)).await;
+            return Box::pin(self.ask_directory(login, marks, password, party)).await;
         }
         let turn = if was_right {
             self.line.sure_turn(party).await
@@ -209,8 +209,9 @@ impl Authenticator {
         login: &DirectoryLogin,
         marks: &Marks,
         password: &ClientSecret,
+        party: Option<IpAddr>,
     ) -> Result<Checking, AuthError> {
-        let found = self.by_directory(login, password).await?;
+        let found = self.by_directory(login, password, party).await?;
         let now = self.parts.clock.monotonic();
         let Some((user, credential)) = found else {
             self.checked().was_wrong_for_now(marks, now);

@@ -11,7 +11,7 @@ use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 use serde::{Deserialize, Serialize};
 
-use super::{Admitted, Evidence, LoginFailure};
+use super::{DIRECTORY_PATIENCE, Evidence, LoginFailure};
 use crate::auth::Authenticator;
 use crate::auth::password::MAX_LEN;
 use crate::directory::UserEntry;
@@ -20,6 +20,8 @@ use crate::mesh::logins::LoginChecks;
 
 /// The most authorities that one log-in asks.
 const AUTHORITIES: usize = 4;
+/// How long an authority may take to write what a source said.
+const WRITING: Duration = Duration::from_secs(30);
 /// How long a site waits for the record of an account that an authority has confirmed, and how often it looks.
 const ARRIVAL: (Duration, Duration) = (Duration::from_secs(3), Duration::from_millis(10));
 
@@ -30,63 +32,69 @@ struct Confirmed {
     stamp: u64,
     /// A hash of what the source said.
     standing: [u8; 32],
-    reply: Vec<u8>,
 }
 
 fn standing(user: &UserEntry) -> [u8; 32] {
     *blake3::hash(&canonical::encode(&user.is.outside)).as_bytes()
 }
 
-/// The outcome here, or an authority's answer.
-enum Checked {
-    Here(Admitted),
-    There(Confirmed),
-}
-
 impl Authenticator {
     /// Has evidence checked by an authority, which may be this site. On success the account is up to date here, and the person
-    /// may log in at this site.
-    ///
-    /// # Errors
-    /// [`LoginFailure`].
-    pub async fn present(&self, evidence: &Evidence) -> Result<Admitted, LoginFailure> {
-        let (reach, patience) = (self.reach()?, evidence.patience());
-        let checked = tokio::select! {
-            checked = Box::pin(self.have_checked(evidence)) => checked?,
-            () = self.parts.clock.sleep(patience) => {
-                return Err(LoginFailure::Unavailable(format!("no answer came within {} s", patience.as_secs())));
+    /// may log in at this site. Other authorities are given up after `patience`.
+    pub(super) async fn present(&self, evidence: &Evidence, patience: Duration) -> Result<UserEntry, LoginFailure> {
+        let (reach, clock) = (self.reach()?, &self.parts.clock);
+        let until = clock.monotonic() + patience;
+        let here = if self.parts.directory.may_govern() { Some(self.check_here(evidence).await) } else { None };
+        let user = match here {
+            Some(Ok(user)) => user,
+            Some(Err(refusal @ LoginFailure::Refused(_))) => return Err(refusal),
+            Some(Err(LoginFailure::Unavailable(_))) | None => {
+                let failure = here.and_then(Result::err);
+                let late = LoginFailure::Unavailable(format!("no authority answered within {} s", patience.as_secs()));
+                let confirmed = tokio::select! {
+                    biased;
+                    () = clock.sleep(until.saturating_sub(clock.monotonic())) => Err(failure.clone().unwrap_or(late)),
+                    answer = Box::pin(self.ask_authorities(evidence, failure.clone())) => answer,
+                };
+                self.await_record(confirmed?).await?
             }
         };
-        let admitted = match checked {
-            Checked::Here(admitted) => admitted,
-            Checked::There(confirmed) => self.await_record(confirmed).await?,
-        };
-        self.check_place(&admitted.user, reach.site.records().present().me())?;
-        Ok(admitted)
+        self.check_place(&user, reach.site.records().present().me())?;
+        Ok(user)
     }
 
-    async fn have_checked(&self, evidence: &Evidence) -> Result<Checked, LoginFailure> {
-        let (site, mut last) = (&self.reach()?.site, None);
-        if self.parts.directory.may_govern() {
-            match self.check_evidence(evidence).await {
-                Err(LoginFailure::Unavailable(why)) => last = Some(why),
-                outcome => return outcome.map(Checked::Here),
+    /// A check limits its own wait for the source. Writing the outcome has more time, so that a slow disk does not turn a
+    /// refusal into no answer.
+    async fn check_here(&self, evidence: &Evidence) -> Result<UserEntry, LoginFailure> {
+        tokio::select! {
+            outcome = Box::pin(self.check_evidence(evidence)) => outcome,
+            () = self.parts.clock.sleep(DIRECTORY_PATIENCE + WRITING) => {
+                Err(LoginFailure::Unavailable("the check did not end in time".into()))
             }
         }
+    }
+
+    /// `failure` is why this site could not check it itself.
+    async fn ask_authorities(
+        &self,
+        evidence: &Evidence,
+        mut failure: Option<LoginFailure>,
+    ) -> Result<Confirmed, LoginFailure> {
+        let site = &self.reach()?.site;
         for authority in site.other_authorities().await.into_iter().take(AUTHORITIES) {
             let answer = site.ask_about_login(authority, canonical::encode(evidence)).await;
             let answer =
                 answer.ok().and_then(|bytes| canonical::decode::<Result<Confirmed, LoginFailure>>(&bytes).ok());
             match answer {
-                Some(Err(LoginFailure::Unavailable(why))) => drop(last.get_or_insert(why)),
-                Some(outcome) => return outcome.map(Checked::There),
+                Some(Err(away @ LoginFailure::Unavailable(_))) => failure = failure.or(Some(away)),
+                Some(outcome) => return outcome,
                 None => {}
             }
         }
-        Err(LoginFailure::Unavailable(last.unwrap_or_else(|| "no authority can be reached".into())))
+        Err(failure.unwrap_or_else(|| LoginFailure::Unavailable("no authority can be reached".into())))
     }
 
-    async fn await_record(&self, confirmed: Confirmed) -> Result<Admitted, LoginFailure> {
+    async fn await_record(&self, confirmed: Confirmed) -> Result<UserEntry, LoginFailure> {
         let clock = &self.parts.clock;
         let until = clock.monotonic() + ARRIVAL.0;
         loop {
@@ -94,7 +102,7 @@ impl Authenticator {
             let is_late = clock.monotonic() >= until;
             match user.filter(|user| user.stamp() == confirmed.stamp && user.is.outside.is_some()) {
                 Some(user) if is_late || standing(&user) == confirmed.standing => {
-                    return Ok(Admitted { user, reply: confirmed.reply });
+                    return Ok(user);
                 }
                 None if is_late => {
                     return Err(LoginFailure::Unavailable("the account has not arrived at this site yet".into()));
@@ -124,28 +132,20 @@ impl Authenticator {
         }
         let [a, b, c, d, e, f, g, ..] = peer.0;
         let party = Some(IpAddr::V6(Ipv6Addr::from([0xfd, a, b, c, d, e, f, g, 0, 0, 0, 0, 0, 0, 0, 0])));
-        let guess = match evidence {
-            Evidence::Password { login, password, .. } if login.len().max(password.len()) > MAX_LEN => {
-                return Err(LoginFailure::Refused("the name or the password is too long".into()));
-            }
-            Evidence::Password { login, .. } => Some((login.to_lowercase(), self.parts.clock.monotonic())),
-        };
-        if let Some((name, now)) = &guess {
-            let begun = self.failures().begin(name, party, *now);
-            begun.map_err(|_| LoginFailure::Unavailable("too many log-ins with this name failed".into()))?;
+        let Evidence::Password { login, password, .. } = evidence;
+        if login.len().max(password.len()) > MAX_LEN {
+            return Err(LoginFailure::Refused("the name or the password is too long".into()));
         }
-        let outcome = tokio::select! {
-            outcome = Box::pin(self.check_evidence(evidence)) => outcome,
-            () = self.parts.clock.sleep(2 * evidence.patience()) => {
-                Err(LoginFailure::Unavailable("the source did not answer in time".into()))
-            }
-        };
-        if let (Some((name, begun)), Ok(_)) = (&guess, &outcome) {
-            self.failures().take_back(name, party, *begun);
+        let (name, begun) = (login.to_lowercase(), self.parts.clock.monotonic());
+        let turn = self.failures().begin(&name, party, begun);
+        turn.map_err(|_| LoginFailure::Unavailable("too many log-ins with this name failed".into()))?;
+        let outcome = self.check_here(evidence).await;
+        if !matches!(outcome, Err(LoginFailure::Refused(_))) {
+            self.failures().take_back(&name, party, begun);
         }
-        let Admitted { user, reply } = outcome?;
+        let user = outcome?;
         self.check_place(&user, peer)?;
-        Ok(Confirmed { name: user.name.to_string(), stamp: user.stamp(), standing: standing(&user), reply })
+        Ok(Confirmed { name: user.name.to_string(), stamp: user.stamp(), standing: standing(&user) })
     }
 }
 

@@ -1,6 +1,6 @@
 //! A log-in with the password of a directory: who is asked, and when the kept verifier counts instead. No state of its own.
 
-use std::sync::PoisonError;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use protocol::record::governed::{LdapDirectory, SourceId, SourceRefusal};
@@ -16,6 +16,8 @@ use crate::directory::{DirectoryLogin, OutsidePerson, UserEntry};
 
 /// After a log-in has waited in vain, kept passwords count at once for so long.
 const QUIET: Duration = Duration::from_secs(10);
+/// How long a log-in waits for an authority when no kept password could count instead.
+const FIRST_PATIENCE: Duration = Duration::from_secs(6);
 /// For so long after a log-in without an answer, refusals mention that a directory is away.
 const AWAY: Duration = Duration::from_secs(60);
 
@@ -48,9 +50,10 @@ impl Authenticator {
         &self,
         login: &DirectoryLogin,
         password: &ClientSecret,
+        party: Option<IpAddr>,
     ) -> Result<Option<(UserEntry, Credential)>, AuthError> {
         let begun = self.parts.clock.monotonic();
-        let kept = async || self.is_kept_password(login.user.as_ref(), password).await;
+        let kept = async || self.is_kept_password(login.user.as_ref(), password, party).await;
         let by_verifier = || login.user.clone().map(|user| (user, Credential::KeptPassword));
         let nearby = Box::pin(self.ask_own_directory(login, password)).await;
         let by_nearby = match &nearby {
@@ -60,7 +63,10 @@ impl Authenticator {
             Some(_) | None => None,
         };
         let by_nearby = by_nearby.map(|user| (user, Credential::Directory));
-        if self.unanswered().is_some_and(|(at, waited)| waited && begun < at + QUIET) {
+        let unanswered =
+            self.outside.as_ref().and_then(|reach| reach.contacts.unanswered().get(&login.directory).copied());
+        let is_silent = unanswered.is_some_and(|(at, waited)| waited && begun < at + QUIET);
+        if is_silent {
             if by_nearby.is_some() {
                 return Ok(by_nearby);
             }
@@ -69,13 +75,14 @@ impl Authenticator {
             }
         }
         let (directory, name) = (login.directory, login.login.clone());
+        let evidence = Evidence::Password { directory, login: name, password: password.reveal().into() };
+        let has_fallback = nearby.is_some() || login.user.as_ref().is_some_and(|user| user.is.verifier.is_some());
+        let patience = if has_fallback || is_silent { DIRECTORY_PATIENCE } else { FIRST_PATIENCE };
         let outcome =
-            self.present(&Evidence::Password { directory, login: name, password: password.reveal().into() }).await;
-        let now = self.parts.clock.monotonic();
-        let is_unanswered = matches!(outcome, Err(LoginFailure::Unavailable(_)));
-        self.set_unanswered(is_unanswered.then(|| (now, now.saturating_sub(begun) >= DIRECTORY_PATIENCE / 2)));
+            self.present(&evidence, patience.saturating_sub(self.parts.clock.monotonic().saturating_sub(begun))).await;
+        self.note_answer(directory, begun, !matches!(outcome, Err(LoginFailure::Unavailable(_))));
         match outcome {
-            Ok(admitted) => Ok(Some((admitted.user, Credential::Directory))),
+            Ok(user) => Ok(Some((user, Credential::Directory))),
             Err(LoginFailure::Refused(why)) => {
                 tracing::info!(login = ?login.login, why, "a directory's log-in is refused");
                 Ok(None)
@@ -88,20 +95,20 @@ impl Authenticator {
         }
     }
 
-    fn unanswered(&self) -> Option<(Duration, bool)> {
-        *self.outside.as_ref()?.contacts.unanswered.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn set_unanswered(&self, unanswered: Option<(Duration, bool)>) {
-        if let Some(reach) = &self.outside {
-            *reach.contacts.unanswered.lock().unwrap_or_else(PoisonError::into_inner) = unanswered;
+    fn note_answer(&self, directory: Option<u32>, begun: Duration, is_answered: bool) {
+        let Some(reach) = &self.outside else { return };
+        let (mut unanswered, now) = (reach.contacts.unanswered(), self.parts.clock.monotonic());
+        unanswered.retain(|other, (at, _)| *other != directory && other.is_some() && now < *at + AWAY);
+        if !is_answered {
+            unanswered.insert(directory, (now, now.saturating_sub(begun) >= DIRECTORY_PATIENCE / 2));
         }
     }
 
-    /// Whether the last log-in with a directory got no answer.
+    /// Whether a recent log-in with a directory got no answer.
     #[must_use]
     pub fn is_directory_away(&self) -> bool {
-        self.unanswered().is_some_and(|(at, _)| self.parts.clock.monotonic() < at + AWAY)
+        let now = self.parts.clock.monotonic();
+        self.outside.as_ref().is_some_and(|reach| reach.contacts.unanswered().values().any(|(at, _)| now < *at + AWAY))
     }
 
     /// At a site that is no authority but has a search password: what its own server says. It counts at this site only.
@@ -128,17 +135,27 @@ impl Authenticator {
     }
 
     /// Whether a password is the kept one, and still counts. The work is the same without an account.
-    async fn is_kept_password(&self, user: Option<&UserEntry>, password: &ClientSecret) -> Result<bool, AuthError> {
+    async fn is_kept_password(
+        &self,
+        user: Option<&UserEntry>,
+        password: &ClientSecret,
+        party: Option<IpAddr>,
+    ) -> Result<bool, AuthError> {
         let now = self.parts.clock.now();
         let counts = |user: &&UserEntry| {
             self.parts.directory.read(|book| book.password_kept_until(user).is_some_and(|until| now < until))
         };
-        self.matches_verifier(user.filter(counts), password).await
+        self.matches_verifier(user.filter(counts), password, party).await
     }
 
-    async fn matches_verifier(&self, user: Option<&UserEntry>, password: &ClientSecret) -> Result<bool, AuthError> {
+    async fn matches_verifier(
+        &self,
+        user: Option<&UserEntry>,
+        password: &ClientSecret,
+        party: Option<IpAddr>,
+    ) -> Result<bool, AuthError> {
         let verifier = self.verifier_of(user).await?.unwrap_or_else(Verifier::of_nobody);
-        let whose = (None, user.map_or_else(|| "".into(), |user| user.name.clone()));
+        let whose = (party, user.map_or_else(|| "".into(), |user| user.name.clone()));
         let turn = self.line.turn(whose).await.map_err(|Full| AuthError::Busy)?;
         self.verify(verifier, password, Some(turn)).await
     }
@@ -184,7 +201,12 @@ impl Authenticator {
         login: &str,
         password: &ClientSecret,
     ) -> Result<UserEntry, LoginFailure> {
-        let (directory, answer) = self.ask_directories(only, login, password).await?;
+        let (directory, answer) = tokio::select! {
+            answer = Box::pin(self.ask_directories(only, login, password)) => answer?,
+            () = self.parts.clock.sleep(DIRECTORY_PATIENCE) => {
+                return Err(LoginFailure::Unavailable("the directory did not answer within 2 s".into()));
+            }
+        };
         let source = SourceId::Ldap(directory.id);
         let (why, written) = match answer {
             DirectoryAnswer::Accepted(person) => return self.confirm_password(&person, password).await,
@@ -196,7 +218,11 @@ impl Authenticator {
                 // Whoever had the name has left or was renamed, which their id tells.
                 let had: Vec<_> =
                     self.parts.directory.read(|book| book.people_called(source, login).cloned().collect());
-                ("nobody has this name".into(), self.refresh_people(&directory, had).await.map(drop))
+                let written = tokio::select! {
+                    written = Box::pin(self.refresh_people(&directory, had)) => written.map(drop),
+                    () = self.parts.clock.sleep(DIRECTORY_PATIENCE) => Ok(()),
+                };
+                ("nobody has this name".into(), written)
             }
         };
         // The refusal stands even if it can't be written: the kept password must not count in its place.
@@ -224,7 +250,7 @@ impl Authenticator {
             None => None,
         };
         let verifier = match kept {
-            Some(kept) if self.matches_verifier(user.as_ref(), password).await? => kept,
+            Some(kept) if self.matches_verifier(user.as_ref(), password, None).await? => kept,
             Some(_) | None => self.new_verifier(password, None).await?,
         };
         self.confirm_with(person, Some(&verifier)).await
@@ -239,7 +265,7 @@ impl Authenticator {
     ) -> Result<(), LoginFailure> {
         let directory = &self.parts.directory;
         let user = directory.read(|book| book.person_of(source, subject).cloned());
-        if !self.matches_verifier(user.as_ref(), password).await? {
+        if !self.matches_verifier(user.as_ref(), password, None).await? {
             return Ok(());
         }
         let (stamp, act) = (user.map(|user| user.stamp()), self.source_act(source));

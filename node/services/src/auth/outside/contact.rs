@@ -39,8 +39,9 @@ pub(super) struct Contacts {
     pub(super) turns: Semaphore,
     /// Two first log-ins of one person must not each make a verifier: the second would end the first.
     pub(super) writing: [tokio::sync::Mutex<()>; LOCKS],
-    /// When a log-in last got no answer, by the monotonic clock, and whether it had to wait for that.
-    pub(super) unanswered: Mutex<Option<(Duration, bool)>>,
+    /// When a log-in last got no answer, by the monotonic clock, and whether it had to wait for that. By directory; `None` is
+    /// for names that no account has.
+    unanswered: Mutex<BTreeMap<Option<u32>, (Duration, bool)>>,
 }
 
 impl Default for Contacts {
@@ -51,6 +52,10 @@ impl Default for Contacts {
 }
 
 impl Contacts {
+    pub(super) fn unanswered(&self) -> MutexGuard<'_, BTreeMap<Option<u32>, (Duration, bool)>> {
+        self.unanswered.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn directories(&self) -> MutexGuard<'_, BTreeMap<u32, DirectoryContact>> {
         self.directories.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -46,15 +46,6 @@ impl std::fmt::Debug for Evidence {
     }
 }
 
-impl Evidence {
-    /// How long its check may take, with the way to an authority.
-    const fn patience(&self) -> Duration {
-        match self {
-            Self::Password { .. } => DIRECTORY_PATIENCE,
-        }
-    }
-}
-
 /// Why a source did not let somebody in. The texts are for logs and administrators.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LoginFailure {
@@ -88,15 +79,6 @@ impl From<super::ldap::LdapFailure> for LoginFailure {
     }
 }
 
-/// A person whom a source accepted.
-#[derive(Clone, Debug)]
-pub struct Admitted {
-    /// Their account, as this site has it.
-    pub user: UserEntry,
-    /// What the check of the evidence has to tell the site that presented it.
-    pub reply: Vec<u8>,
-}
-
 /// How an authenticator reaches authorities and sources.
 #[derive(Debug)]
 pub(super) struct OutsideReach {
@@ -118,13 +100,9 @@ impl Authenticator {
     }
 
     /// Checks evidence with its source, and writes what follows from it. Only an authority gets here.
-    async fn check_evidence(&self, evidence: &Evidence) -> Result<Admitted, LoginFailure> {
-        match evidence {
-            Evidence::Password { directory, login, password } => {
-                let user = Box::pin(self.check_with_directory(*directory, login, &ClientSecret::new(password))).await?;
-                Ok(Admitted { user, reply: Vec::new() })
-            }
-        }
+    async fn check_evidence(&self, evidence: &Evidence) -> Result<UserEntry, LoginFailure> {
+        let Evidence::Password { directory, login, password } = evidence;
+        Box::pin(self.check_with_directory(*directory, login, &ClientSecret::new(password))).await
     }
 
     /// Creates or updates the account of a person whom their source accepts now.

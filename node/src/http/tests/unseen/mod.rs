@@ -133,7 +133,7 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
         ("tag", _) => text(&["v1"]),
         ("reference", _) => text(&["project"]),
         ("sort", _) => text(&["-used.storage"]),
-        ("site" | "ldap_group_dn", _) => text(&["vault"]),
+        ("site" | "ldap_group_dn" | "groupdn", _) => text(&["vault"]),
         ("kind", _) => text(&["import"]),
         ("after", _) => text(&["vault"]),
         ("policy_id", _) => world.examples.iter().map(|(_, id)| id.to_string()).collect(),

@@ -1,0 +1,93 @@
+//! Whose account is whose: equal names in several sources, renamed people, and moves between sources.
+
+use tests::node::PASSWORD;
+use tests::slapd::{group, person};
+
+use super::*;
+use crate::mesh_accounts::{PILOT, appoint, enrol, robot};
+
+#[test]
+fn an_equal_name_never_gives_the_account_or_the_group_of_another() {
+    let (Some(ldap), Some(partner)) = (directory(), Slapd::start()) else { return };
+    ldap.add_person("admin", "not-the-local-one");
+    ldap.add_person("lee", "lee-password");
+    partner.add_person("ada", "partner-password");
+    partner.add_group("devs", &[person("ada")]);
+    let node = node();
+    connect(&node, "corp", &ldap, "");
+    connect(&node, "partner", &partner, "");
+    map(&node, "devs", "team", "developer");
+
+    assert_eq!(account(&node, "admin", "not-the-local-one"), None);
+    assert_eq!(logs_in(&node, "admin", PASSWORD), "admin");
+    let (till, secret) = robot(&node.admin(), "team");
+    node.web().signed_in(&till, &secret).get("/v2/").expect(200);
+    node.web().signed_in(&till, "wrong").get("/v2/").expect(401);
+    assert!(binds(&ldap, "admin") == 0 && !ldap.log().contains("till"), "local passwords and robots stay here");
+    assert_eq!(logs_in(&node, "admin@corp", "not-the-local-one"), "admin@corp");
+    assert_eq!(run(&node, "user show admin@corp")["sysadmin_flag"], false);
+
+    assert_eq!(logs_in(&node, "ada", ADA), "ada");
+    assert_eq!(account(&node, "ada", "partner-password"), None);
+    assert_eq!(logs_in(&node, "ada@partner", "partner-password"), "ada@partner");
+    assert!(Client::new(&node, "ada", ADA).may_push());
+    assert!(!Client::new(&node, "ada@partner", "partner-password").may_push(), "her devs has the same DN");
+    assert!(refused(&node, "user create ada --email other@example.org --generate").1.contains("already exists"));
+
+    // The stable id decides: a renamed person keeps the account, and the next holder of the name gets another.
+    assert_eq!(logs_in(&node, "lee", "lee-password"), "lee");
+    appoint(&node.admin(), "team", "lee", 2);
+    ldap.change(&format!("dn: {}\nchangetype: modrdn\nnewrdn: uid=kim\ndeleteoldrdn: 1\n", person("lee")));
+    ldap.add_person("lee", "newcomer-password");
+    assert_eq!(logs_in(&node, "lee@corp", "newcomer-password"), "lee@corp");
+    assert_eq!(logs_in(&node, "kim", "lee-password"), "lee");
+    assert!(Client::new(&node, "kim", "lee-password").may_push());
+    assert!(!Client::new(&node, "lee", "newcomer-password").may_push());
+
+    let client = Client::new(&node, "ada", ADA);
+    assert!(refused(&node, "identity directory delete corp --yes").1.contains("portolan identity link"));
+    run(&node, "identity directory edit corp --disabled");
+    assert!(!client.is_logged_in() && account(&node, "ada", ADA).is_none());
+    run(&node, "identity directory delete corp --yes");
+    connect(&node, "corp", &ldap, "");
+    assert_eq!(account(&node, "ada", ADA), None, "a new source of the same name inherits nobody");
+    run(&node, "identity link ada --to corp");
+    assert_eq!(logs_in(&node, "ada", ADA), "ada");
+}
+
+#[test]
+fn accounts_and_groups_move_between_sources_with_their_roles() {
+    let Some(ldap) = directory() else { return };
+    let node = node();
+    let admin = node.admin();
+    run(&node, "project create team");
+    let id = enrol(&admin, "ann");
+    enrol(&admin, "ben");
+    appoint(&admin, "team", "ann", 2);
+    let before = Client::new(&node, "ann", PILOT);
+    connect(&node, "corp", &ldap, "");
+    assert!(refused(&node, "identity link ann --to corp").1.contains("has nobody called ann"));
+    assert!(refused(&node, "identity link admin --to corp --as ada").1.contains("stays local"));
+
+    run(&node, "identity link ann --to corp --as ada");
+    assert!(!before.is_logged_in() && account(&node, "ann", PILOT).is_none());
+    assert_eq!([logs_in(&node, "ada", ADA), logs_in(&node, "ann", ADA)], ["ann", "ann"]);
+    assert!(Client::new(&node, "ada", ADA).may_push());
+    assert!(refused(&node, "identity link ben --to corp --as ada").1.contains("called ann"));
+    let (json, body) = ([("Content-Type", "application/json")], r#"{"new_password": "Planted-4711"}"#);
+    let planted = admin.send("PUT", &format!("/api/v2.0/users/{id}/password"), &json, body.as_bytes());
+    assert!(planted.expect(403).text().contains("change the password there"));
+
+    run(&node, "project create vault");
+    run(&node, "group create crew");
+    run(&node, "project member add vault crew --group --role guest");
+    assert_eq!(refused(&node, "why denied vault/app --as ann").0, 4);
+    assert_eq!(run(&node, "identity link-group crew --to corp --source-group staff")["source_group"], group("staff"));
+    run(&node, "why denied vault/app --as ann");
+    assert_eq!(run(&node, "group show crew")["members_from_source"][0], "ann");
+
+    let moved = run(&node, "identity link --all-from ldap/corp --to local --yes");
+    let password = moved[0]["password"].as_str().unwrap();
+    assert!(Client::new(&node, "ann", password).may_push() && account(&node, "ann", ADA).is_none());
+    assert_eq!(refused(&node, "why denied vault/app --as ann").0, 4, "the source's groups stay behind");
+}

@@ -1,0 +1,129 @@
+//! The directory or headquarters is away: kept passwords count for a time, and a refusal ends them everywhere.
+
+use std::time::Duration;
+
+use tests::port;
+use tests::process::Signal;
+use tests::slapd::person;
+
+use super::*;
+use crate::mesh::{invite, setup};
+use crate::mesh_accounts::{knows_password, robot};
+
+fn site(join: Option<String>) -> TestNode {
+    let setup = setup(join);
+    TestNode::with(Setup { config: setup.config + NO_CACHE, ..setup })
+}
+
+/// The time of one log-in, which has to succeed.
+#[track_caller]
+fn time_of_log_in(node: &TestNode, name: &str, password: &str) -> Duration {
+    wait::timed(|| assert!(account(node, name, password).is_some(), "{}", node.log()))
+}
+
+#[test]
+fn a_kept_password_counts_while_the_directory_is_away_and_no_longer_than_is_set() {
+    let Some(mut ldap) = directory() else { return };
+    ldap.add_person("bob", "bob-password");
+    let node = node();
+    // The first server is down.
+    let down = format!("ldap://127.0.0.1:{}", port::free());
+    connect(&node, "corp", &ldap, &format!("--url {down} --url {} --timeout 60s", ldap.secure_url()));
+    map(&node, "devs", "team", "developer");
+    let client = Client::new(&node, "ada", ADA);
+    let (till, secret) = robot(&node.admin(), "team");
+    assert!(account(&node, "ada", "a-guess").is_none() && client.is_logged_in(), "a guess ends nothing");
+
+    ldap.signal(Signal::Stop);
+    let (first, second) = (time_of_log_in(&node, "ada", ADA), time_of_log_in(&node, "ada", ADA));
+    let by_robot = wait::timed(|| drop(node.web().signed_in(&till, &secret).get("/v2/").expect(200)));
+    println!("with a silent directory: first log-in {first:?}, next {second:?}, a robot {by_robot:?}");
+    // The rest is for hashing the password on a loaded machine.
+    assert!(first < Duration::from_secs(2 + 6), "{first:?}");
+    ldap.stop();
+    assert!(Client::new(&node, "ada", ADA).may_push());
+    assert_eq!(account(&node, "ada", "another-guess"), None);
+    let stranger = node.web().signed_in("bob", "bob-password").get("/v2/").expect(401);
+    assert!(stranger.text().contains("can't be reached"), "{}", stranger.text());
+
+    run(&node, "settings set login_offline_seconds=1");
+    until("the kept password to expire", || account(&node, "ada", ADA).is_none());
+    run(&node, "settings set login_offline_seconds=3600");
+    ldap.restart();
+    ldap.modify(&person("ada"), "replace", "userPassword", "second-password");
+    assert_eq!(logs_in(&node, "ada", "second-password"), "ada");
+    assert!(!client.is_logged_in());
+    ldap.stop();
+    assert!(account(&node, "ada", ADA).is_none() && account(&node, "ada", "second-password").is_some());
+}
+
+#[test]
+fn the_next_log_in_works_at_a_site_that_is_cut_off_and_a_refusal_ends_it_everywhere() {
+    let Some(ldap) = directory() else { return };
+    ldap.add_person("bob", "bob-password");
+    let mut hq = site(None);
+    connect(&hq, "corp", &ldap, "--refresh 1h");
+    map(&hq, "staff", "team", "developer");
+    let shop = site(Some(invite(&hq, "shop", &["--project", "team"])));
+    let mut ship = site(Some(invite(&hq, "ship", &["--project", "team"])));
+    until("the directory at the shop", || !run(&shop, "identity list")[0].is_null());
+
+    let at_shop = Client::new(&shop, "ada", ADA);
+    assert!(at_shop.may_push());
+    assert_eq!(account(&shop, "bob", "bob-password"), None, "he has no role in a project of the shop");
+    assert_eq!(logs_in(&hq, "bob", "bob-password"), "bob");
+    until("the verifier at the ship", || knows_password(&ship.data(), "ada"));
+    assert!(!knows_password(&ship.data(), "bob") && !knows_password(&shop.data(), "bob"));
+
+    // Headquarters falls silent, and the ship has never seen the password.
+    hq.pause();
+    let tried = binds(&ldap, "ada");
+    let (first, second) = (time_of_log_in(&ship, "ada", ADA), time_of_log_in(&ship, "ada", ADA));
+    println!("with a silent authority: first log-in {first:?}, next {second:?}");
+    assert!(first < Duration::from_secs(2 + 6), "{first:?}");
+    let at_ship = Client::new(&ship, "ada", ADA);
+    assert!(at_ship.may_push() && binds(&ldap, "ada") == tried);
+    hq.resume();
+
+    let at_hq = Client::new(&hq, "ada", ADA);
+    run(&hq, "user create marker --email marker@example.org --generate");
+    until("the sites to be connected again", || {
+        [&shop, &ship].iter().all(|it| it.cli(&["user", "show", "marker"]).succeeded())
+    });
+    ldap.set_disabled("ada", true);
+    until("a log-in at the shop to be refused", || account(&shop, "ada", ADA).is_none());
+    let took = wait::timed(|| {
+        until("the end everywhere", || [&at_hq, &at_shop, &at_ship].iter().all(|it| !it.is_logged_in()))
+    });
+    println!("a refusal reached three sites in {took:?}");
+    assert!(took < Duration::from_secs(5), "{took:?}");
+    hq.kill9();
+    ship.setup_mut().environment.clear();
+    ship.kill9();
+    ship.restart();
+    assert_eq!(account(&ship, "ada", ADA), None, "the kept password has ended too");
+}
+
+#[test]
+fn a_shop_with_a_server_of_its_own_believes_it_but_gives_no_rights_by_it() {
+    let Some(ldap) = directory() else { return };
+    ldap.add_group("admins", &[]);
+    let mut hq = site(None);
+    connect(&hq, "corp", &ldap, &format!("--refresh 1h --admin-group {}", slapd::group("admins")));
+    map(&hq, "devs", "team", "developer");
+    let shop = site(Some(invite(&hq, "shop", &["--project", "team"])));
+    let client = Client::new(&shop, "ada", ADA);
+    run(&shop, &format!("identity directory edit corp --bind-password-file {}", ldap.password_file()));
+
+    // A changed password that somebody still tries is forgotten at all sites.
+    ldap.modify(&person("ada"), "replace", "userPassword", "second-password");
+    until("the old password to end", || account(&shop, "ada", ADA).is_none() && !client.is_logged_in());
+    assert!(run(&hq, "user show ada")["identity"]["password_kept_until"].is_null());
+
+    hq.stop();
+    ldap.modify(&slapd::group("admins"), "add", "member", &person("ada"));
+    assert!(Client::new(&shop, "ada", "second-password").may_push());
+    assert_eq!(run(&shop, "user show ada")["sysadmin_flag"], false);
+    ldap.set_disabled("ada", true);
+    assert_eq!(account(&shop, "ada", "second-password"), None);
+}
