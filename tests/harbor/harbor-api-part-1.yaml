@@ -2262,6 +2262,518 @@ paths:
           $ref: '#/responses/404'
         '500':
           $ref: '#/responses/500'
+  /projects/{project_name_or_id}/immutabletagrules:
+    get:
+      summary: List all immutable tag rules of current project
+      description: 'This endpoint returns the immutable tag rules of a project
+
+        '
+      tags:
+      - immutable
+      operationId: ListImmuRules
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      - $ref: '#/parameters/page'
+      - $ref: '#/parameters/pageSize'
+      - $ref: '#/parameters/query'
+      - $ref: '#/parameters/sort'
+      responses:
+        '200':
+          description: Success
+          headers:
+            X-Total-Count:
+              description: The total count of immutable tag
+              type: integer
+            Link:
+              description: Link refers to the previous page and next page
+              type: string
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/ImmutableRule'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+    post:
+      summary: Add an immutable tag rule to current project
+      description: 'This endpoint add an immutable tag rule to the project
+
+        '
+      tags:
+      - immutable
+      operationId: CreateImmuRule
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      - name: ImmutableRule
+        in: body
+        required: true
+        schema:
+          $ref: '#/definitions/ImmutableRule'
+      responses:
+        '201':
+          $ref: '#/responses/201'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name_or_id}/immutabletagrules/{immutable_rule_id}:
+    put:
+      summary: Update the immutable tag rule or enable or disable the rule
+      description: Update or toggle the specified immutable tag rule within the project. Returns 404 if the project or rule
+        is not found.
+      tags:
+      - immutable
+      operationId: UpdateImmuRule
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      - $ref: '#/parameters/immutableRuleId'
+      - name: ImmutableRule
+        in: body
+        required: true
+        schema:
+          $ref: '#/definitions/ImmutableRule'
+      responses:
+        '200':
+          $ref: '#/responses/200'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+    delete:
+      summary: Delete the immutable tag rule.
+      description: Delete the specified immutable tag rule from the project. Returns 404 if the project or rule is not found.
+      tags:
+      - immutable
+      operationId: DeleteImmuRule
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      - $ref: '#/parameters/immutableRuleId'
+      responses:
+        '200':
+          $ref: '#/responses/200'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name_or_id}/webhook/policies:
+    get:
+      summary: List project webhook policies.
+      description: 'This endpoint returns webhook policies of a project.
+
+        '
+      tags:
+      - webhook
+      operationId: ListWebhookPoliciesOfProject
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      - $ref: '#/parameters/sort'
+      - $ref: '#/parameters/query'
+      - $ref: '#/parameters/page'
+      - $ref: '#/parameters/pageSize'
+      responses:
+        '200':
+          description: Success
+          headers:
+            X-Total-Count:
+              description: The total count of webhook policies.
+              type: integer
+            Link:
+              description: Link refers to the previous page and next page
+              type: string
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/WebhookPolicy'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+    post:
+      summary: Create project webhook policy.
+      description: 'This endpoint create a webhook policy if the project does not have one.
+
+        '
+      tags:
+      - webhook
+      operationId: CreateWebhookPolicyOfProject
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      - name: policy
+        in: body
+        description: Properties "targets" and "event_types" needed.
+        required: true
+        schema:
+          $ref: '#/definitions/WebhookPolicy'
+      responses:
+        '201':
+          description: Project webhook policy create successfully.
+          headers:
+            X-Request-Id:
+              description: The ID of the corresponding request for the response
+              type: string
+            Location:
+              description: The location of the resource
+              type: string
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}:
+    get:
+      summary: Get project webhook policy
+      description: 'This endpoint returns specified webhook policy of a project.
+
+        '
+      tags:
+      - webhook
+      operationId: GetWebhookPolicyOfProject
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      - $ref: '#/parameters/webhookPolicyId'
+      responses:
+        '200':
+          description: Get webhook policy successfully.
+          schema:
+            $ref: '#/definitions/WebhookPolicy'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+    put:
+      summary: Update webhook policy of a project.
+      description: 'This endpoint is aimed to update the webhook policy of a project.
+
+        '
+      tags:
+      - webhook
+      operationId: UpdateWebhookPolicyOfProject
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      - $ref: '#/parameters/webhookPolicyId'
+      - name: policy
+        in: body
+        description: All properties needed except "id", "project_id", "creation_time", "update_time".
+        required: true
+        schema:
+          $ref: '#/definitions/WebhookPolicy'
+      responses:
+        '200':
+          $ref: '#/responses/200'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+    delete:
+      summary: Delete webhook policy of a project
+      description: 'This endpoint is aimed to delete webhookpolicy of a project.
+
+        '
+      tags:
+      - webhook
+      operationId: DeleteWebhookPolicyOfProject
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      - $ref: '#/parameters/webhookPolicyId'
+      responses:
+        '200':
+          $ref: '#/responses/200'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/executions:
+    get:
+      summary: List executions for a specific webhook policy
+      description: 'This endpoint returns the executions of a specific webhook policy.
+
+        '
+      tags:
+      - webhook
+      operationId: ListExecutionsOfWebhookPolicy
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      - $ref: '#/parameters/webhookPolicyId'
+      - $ref: '#/parameters/page'
+      - $ref: '#/parameters/pageSize'
+      - $ref: '#/parameters/query'
+      - $ref: '#/parameters/sort'
+      responses:
+        '200':
+          description: List webhook executions success
+          headers:
+            X-Total-Count:
+              description: The total count of executions
+              type: integer
+            Link:
+              description: Link refers to the previous page and next page
+              type: string
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/Execution'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '404':
+          $ref: '#/responses/404'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/executions/{execution_id}/tasks:
+    get:
+      summary: List tasks for a specific webhook execution
+      description: 'This endpoint returns the tasks of a specific webhook execution.
+
+        '
+      tags:
+      - webhook
+      operationId: ListTasksOfWebhookExecution
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      - $ref: '#/parameters/webhookPolicyId'
+      - $ref: '#/parameters/executionId'
+      - $ref: '#/parameters/page'
+      - $ref: '#/parameters/pageSize'
+      - $ref: '#/parameters/query'
+      - $ref: '#/parameters/sort'
+      responses:
+        '200':
+          description: List tasks of webhook executions success
+          headers:
+            X-Total-Count:
+              description: The total count of tasks
+              type: integer
+            Link:
+              description: Link refers to the previous page and next page
+              type: string
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/Task'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '404':
+          $ref: '#/responses/404'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/executions/{execution_id}/tasks/{task_id}/log:
+    get:
+      summary: Get logs for a specific webhook task
+      description: 'This endpoint returns the logs of a specific webhook task.
+
+        '
+      tags:
+      - webhook
+      operationId: GetLogsOfWebhookTask
+      produces:
+      - text/plain
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      - $ref: '#/parameters/webhookPolicyId'
+      - $ref: '#/parameters/executionId'
+      - $ref: '#/parameters/taskId'
+      responses:
+        '200':
+          description: Get log success
+          headers:
+            Content-Type:
+              description: Content type of response
+              type: string
+          schema:
+            type: string
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '404':
+          $ref: '#/responses/404'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name_or_id}/webhook/lasttrigger:
+    get:
+      deprecated: true
+      summary: Get project webhook policy last trigger info
+      description: 'This endpoint returns last trigger information of project webhook policy.
+
+        '
+      tags:
+      - webhook
+      operationId: LastTrigger
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      responses:
+        '200':
+          description: Test webhook connection successfully.
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/WebhookLastTrigger'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name_or_id}/webhook/jobs:
+    get:
+      deprecated: true
+      summary: List project webhook jobs
+      description: 'This endpoint returns webhook jobs of a project.
+
+        '
+      tags:
+      - webhookjob
+      operationId: ListWebhookJobs
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      - $ref: '#/parameters/query'
+      - $ref: '#/parameters/sort'
+      - $ref: '#/parameters/page'
+      - $ref: '#/parameters/pageSize'
+      - name: policy_id
+        in: query
+        type: integer
+        format: int64
+        required: true
+        description: The policy ID.
+      - name: status
+        in: query
+        description: The status of webhook job.
+        required: false
+        type: array
+        items:
+          type: string
+      responses:
+        '200':
+          description: List project webhook jobs successfully.
+          headers:
+            X-Total-Count:
+              description: The total count of available items
+              type: integer
+            Link:
+              description: Link to previous page and next page
+              type: string
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/WebhookJob'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name_or_id}/webhook/events:
+    get:
+      summary: Get supported event types and notify types.
+      description: Get supported event types and notify types.
+      tags:
+      - webhook
+      operationId: GetSupportedEventTypes
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/isResourceName'
+      - $ref: '#/parameters/projectNameOrId'
+      responses:
+        '200':
+          description: Success
+          schema:
+            $ref: '#/definitions/SupportedWebhookEventTypes'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
   /usergroups:
     get:
       summary: Get all user groups information
@@ -4048,6 +4560,349 @@ paths:
           description: The API server is alive
           schema:
             type: string
+  /retentions/metadatas:
+    get:
+      summary: Get Retention Metadatas
+      description: Get Retention Metadatas.
+      operationId: getRentenitionMetadata
+      tags:
+      - Retention
+      parameters:
+      - $ref: '#/parameters/requestId'
+      responses:
+        '200':
+          description: Get Retention Metadatas successfully.
+          schema:
+            $ref: '#/definitions/RetentionMetadata'
+        '401':
+          $ref: '#/responses/401'
+        '500':
+          $ref: '#/responses/500'
+  /retentions:
+    post:
+      summary: Create Retention Policy
+      operationId: createRetention
+      description: Create Retention Policy, you can reference metadatas API for the policy model. You can check project metadatas
+        to find whether a retention policy is already binded. This method should only be called when no retention policy binded
+        to project yet.
+      tags:
+      - Retention
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: policy
+        in: body
+        description: Create Retention Policy successfully.
+        required: true
+        schema:
+          $ref: '#/definitions/RetentionPolicy'
+      responses:
+        '201':
+          $ref: '#/responses/201'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /retentions/{id}:
+    get:
+      summary: Get Retention Policy
+      operationId: getRetention
+      description: Get Retention Policy.
+      tags:
+      - Retention
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: Retention ID.
+      responses:
+        '200':
+          description: Get Retention Policy successfully.
+          schema:
+            $ref: '#/definitions/RetentionPolicy'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+    put:
+      summary: Update Retention Policy
+      operationId: updateRetention
+      description: Update Retention Policy, you can reference metadatas API for the policy model. You can check project metadatas
+        to find whether a retention policy is already binded. This method should only be called when retention policy has
+        already binded to project.
+      tags:
+      - Retention
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: Retention ID.
+      - name: policy
+        in: body
+        required: true
+        schema:
+          $ref: '#/definitions/RetentionPolicy'
+      responses:
+        '200':
+          description: Update Retention Policy successfully.
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+    delete:
+      summary: Delete Retention Policy
+      operationId: deleteRetention
+      description: Delete Retention Policy, you can reference metadatas API for the policy model. You can check project metadatas
+        to find whether a retention policy is already binded. This method should only be called when retention policy has
+        already binded to project.
+      tags:
+      - Retention
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: Retention ID.
+      responses:
+        '200':
+          description: Update Retention Policy successfully.
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /retentions/{id}/executions:
+    post:
+      summary: Trigger a Retention Execution
+      operationId: triggerRetentionExecution
+      description: Trigger a Retention Execution, if dry_run is True, nothing would be deleted actually.
+      tags:
+      - Retention
+      produces:
+      - text/plain
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: Retention ID.
+      - name: body
+        in: body
+        required: true
+        schema:
+          type: object
+          properties:
+            dry_run:
+              type: boolean
+      responses:
+        '200':
+          description: Trigger a Retention job successfully.
+        '201':
+          $ref: '#/responses/201'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+    get:
+      summary: Get Retention executions
+      operationId: listRetentionExecutions
+      description: Get Retention executions, execution status may be delayed before job service schedule it up.
+      tags:
+      - Retention
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: Retention ID.
+      - name: page
+        in: query
+        type: integer
+        format: int64
+        required: false
+        description: The page number.
+      - name: page_size
+        in: query
+        type: integer
+        format: int64
+        required: false
+        description: The size of per page.
+      responses:
+        '200':
+          description: Get a Retention execution successfully.
+          schema:
+            type: array
+            items:
+              type: object
+              $ref: '#/definitions/RetentionExecution'
+          headers:
+            X-Total-Count:
+              description: The total count of available items
+              type: integer
+            Link:
+              description: Link to previous page and next page
+              type: string
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /retentions/{id}/executions/{eid}:
+    patch:
+      summary: Stop a Retention execution
+      operationId: operateRetentionExecution
+      description: Stop a Retention execution, only support "stop" action now.
+      tags:
+      - Retention
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: Retention ID.
+      - name: eid
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: Retention execution ID.
+      - name: body
+        in: body
+        description: The action, only support "stop" now.
+        required: true
+        schema:
+          type: object
+          properties:
+            action:
+              type: string
+      responses:
+        '200':
+          description: Stop a Retention job successfully.
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /retentions/{id}/executions/{eid}/tasks:
+    get:
+      summary: Get Retention tasks
+      operationId: listRetentionTasks
+      description: Get Retention tasks, each repository as a task.
+      tags:
+      - Retention
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: Retention ID.
+      - name: eid
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: Retention execution ID.
+      - name: page
+        in: query
+        type: integer
+        format: int64
+        required: false
+        description: The page number.
+      - name: page_size
+        in: query
+        type: integer
+        format: int64
+        required: false
+        description: The size of per page.
+      responses:
+        '200':
+          description: Get Retention job tasks successfully.
+          schema:
+            type: array
+            items:
+              type: object
+              $ref: '#/definitions/RetentionExecutionTask'
+          headers:
+            X-Total-Count:
+              description: The total count of available items
+              type: integer
+            Link:
+              description: Link to previous page and next page
+              type: string
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /retentions/{id}/executions/{eid}/tasks/{tid}:
+    get:
+      summary: Get Retention job task log
+      operationId: getRetentionTaskLog
+      description: Get Retention job task log, tags ratain or deletion detail will be shown in a table.
+      tags:
+      - Retention
+      produces:
+      - text/plain
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: Retention ID.
+      - name: eid
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: Retention execution ID.
+      - name: tid
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: Retention execution ID.
+      responses:
+        '200':
+          description: Get Retention job task log successfully.
+          schema:
+            type: string
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
   /users:
     get:
       summary: List users
@@ -4751,6 +5606,20 @@ parameters:
     name: label_id
     in: path
     description: Label ID
+    required: true
+    type: integer
+    format: int64
+  webhookPolicyId:
+    name: webhook_policy_id
+    in: path
+    description: The ID of the webhook policy
+    required: true
+    type: integer
+    format: int64
+  immutableRuleId:
+    name: immutable_rule_id
+    in: path
+    description: The ID of the immutable rule
     required: true
     type: integer
     format: int64
@@ -6563,6 +7432,188 @@ definitions:
         type: string
         format: date-time
         description: The next time to schedule to run the job.
+  RetentionMetadata:
+    type: object
+    description: the tag retention metadata
+    properties:
+      templates:
+        type: array
+        description: templates
+        items:
+          $ref: '#/definitions/RetentionRuleMetadata'
+      scope_selectors:
+        type: array
+        description: supported scope selectors
+        items:
+          $ref: '#/definitions/RetentionSelectorMetadata'
+      tag_selectors:
+        type: array
+        description: supported tag selectors
+        items:
+          $ref: '#/definitions/RetentionSelectorMetadata'
+  RetentionRuleMetadata:
+    type: object
+    description: the tag retention rule metadata
+    properties:
+      rule_template:
+        type: string
+        description: rule id
+      display_text:
+        type: string
+        description: rule display text
+      action:
+        type: string
+        description: rule action
+      params:
+        type: array
+        description: rule params
+        items:
+          $ref: '#/definitions/RetentionRuleParamMetadata'
+  RetentionRuleParamMetadata:
+    type: object
+    description: rule param
+    properties:
+      type:
+        type: string
+      unit:
+        type: string
+      required:
+        type: boolean
+  RetentionSelectorMetadata:
+    type: object
+    description: retention selector
+    properties:
+      display_text:
+        type: string
+      kind:
+        type: string
+      decorations:
+        type: array
+        items:
+          type: string
+  RetentionPolicy:
+    type: object
+    description: retention policy
+    properties:
+      id:
+        type: integer
+        format: int64
+      algorithm:
+        type: string
+      rules:
+        type: array
+        items:
+          $ref: '#/definitions/RetentionRule'
+      trigger:
+        type: object
+        $ref: '#/definitions/RetentionRuleTrigger'
+      scope:
+        type: object
+        $ref: '#/definitions/RetentionPolicyScope'
+  RetentionRuleTrigger:
+    type: object
+    properties:
+      kind:
+        type: string
+      settings:
+        type: object
+      references:
+        type: object
+  RetentionPolicyScope:
+    type: object
+    properties:
+      level:
+        type: string
+      ref:
+        type: integer
+  RetentionRule:
+    type: object
+    properties:
+      id:
+        type: integer
+      priority:
+        type: integer
+      disabled:
+        type: boolean
+      action:
+        type: string
+      template:
+        type: string
+      params:
+        type: object
+        additionalProperties:
+          type: object
+      tag_selectors:
+        type: array
+        items:
+          $ref: '#/definitions/RetentionSelector'
+      scope_selectors:
+        type: object
+        additionalProperties:
+          type: array
+          items:
+            $ref: '#/definitions/RetentionSelector'
+  RetentionSelector:
+    type: object
+    properties:
+      kind:
+        type: string
+      decoration:
+        type: string
+      pattern:
+        type: string
+      extras:
+        type: string
+  RetentionExecution:
+    type: object
+    properties:
+      id:
+        type: integer
+        format: int64
+      policy_id:
+        type: integer
+        format: int64
+      start_time:
+        type: string
+      end_time:
+        type: string
+      status:
+        type: string
+      trigger:
+        type: string
+      dry_run:
+        type: boolean
+  RetentionExecutionTask:
+    type: object
+    properties:
+      id:
+        type: integer
+        format: int64
+      execution_id:
+        type: integer
+        format: int64
+      repository:
+        type: string
+      job_id:
+        type: string
+      status:
+        type: string
+      status_code:
+        type: integer
+        x-omitempty: false
+      status_revision:
+        type: integer
+        format: int64
+      start_time:
+        type: string
+      end_time:
+        type: string
+      total:
+        type: integer
+        x-omitempty: false
+      retained:
+        type: integer
+        x-omitempty: false
   QuotaUpdateReq:
     type: object
     properties:
@@ -6598,6 +7649,44 @@ definitions:
         type: string
         format: date-time
         description: the update time of the quota
+  ImmutableRule:
+    type: object
+    properties:
+      id:
+        type: integer
+      priority:
+        type: integer
+      disabled:
+        type: boolean
+      action:
+        type: string
+      template:
+        type: string
+      params:
+        type: object
+        additionalProperties:
+          type: object
+      tag_selectors:
+        type: array
+        items:
+          $ref: '#/definitions/ImmutableSelector'
+      scope_selectors:
+        type: object
+        additionalProperties:
+          type: array
+          items:
+            $ref: '#/definitions/ImmutableSelector'
+  ImmutableSelector:
+    type: object
+    properties:
+      kind:
+        type: string
+      decoration:
+        type: string
+      pattern:
+        type: string
+      extras:
+        type: string
   UserGroup:
     type: object
     properties:
@@ -6625,6 +7714,157 @@ definitions:
       group_type:
         type: integer
         description: The group type, 1 for LDAP group, 2 for HTTP group, 3 for OIDC group.
+  SupportedWebhookEventTypes:
+    type: object
+    description: Supported webhook event types and notify types.
+    properties:
+      event_type:
+        type: array
+        items:
+          $ref: '#/definitions/EventType'
+      notify_type:
+        type: array
+        items:
+          $ref: '#/definitions/NotifyType'
+      payload_formats:
+        type: array
+        items:
+          $ref: '#/definitions/PayloadFormat'
+  EventType:
+    type: string
+    description: Webhook supported event type.
+    example: PULL_ARTIFACT
+  NotifyType:
+    type: string
+    description: Webhook supported notify type.
+    example: http
+  PayloadFormatType:
+    type: string
+    description: The type of webhook paylod format.
+    example: CloudEvents
+  PayloadFormat:
+    type: object
+    description: Webhook supported payload format type collections.
+    properties:
+      notify_type:
+        $ref: '#/definitions/NotifyType'
+      formats:
+        type: array
+        description: The supported payload formats for this notify type.
+        items:
+          $ref: '#/definitions/PayloadFormatType'
+  WebhookTargetObject:
+    type: object
+    description: The webhook policy target object.
+    properties:
+      type:
+        type: string
+        description: The webhook target notify type.
+      address:
+        type: string
+        description: The webhook target address.
+      auth_header:
+        type: string
+        description: The webhook auth header.
+      skip_cert_verify:
+        type: boolean
+        description: Whether or not to skip cert verify.
+      payload_format:
+        $ref: '#/definitions/PayloadFormatType'
+        description: The payload format of webhook, by default is Default for http type.
+  WebhookPolicy:
+    type: object
+    description: The webhook policy object
+    properties:
+      id:
+        type: integer
+        format: int64
+        description: The webhook policy ID.
+      name:
+        type: string
+        description: The name of webhook policy.
+      description:
+        type: string
+        description: The description of webhook policy.
+      project_id:
+        type: integer
+        description: The project ID of webhook policy.
+      targets:
+        type: array
+        items:
+          $ref: '#/definitions/WebhookTargetObject'
+      event_types:
+        type: array
+        items:
+          type: string
+      creator:
+        type: string
+        description: The creator of the webhook policy.
+      creation_time:
+        type: string
+        description: The create time of the webhook policy.
+        format: date-time
+      update_time:
+        type: string
+        description: The update time of the webhook policy.
+        format: date-time
+      enabled:
+        type: boolean
+        description: Whether the webhook policy is enabled or not.
+        x-omitempty: false
+  WebhookLastTrigger:
+    type: object
+    description: The webhook policy and last trigger time group by event type.
+    properties:
+      policy_name:
+        type: string
+        description: The webhook policy name.
+      event_type:
+        type: string
+        description: The webhook event type.
+      enabled:
+        type: boolean
+        description: Whether or not the webhook policy enabled.
+      creation_time:
+        type: string
+        description: The creation time of webhook policy.
+        format: date-time
+      last_trigger_time:
+        type: string
+        description: The last trigger time of webhook policy.
+        format: date-time
+  WebhookJob:
+    type: object
+    description: The webhook job.
+    properties:
+      id:
+        type: integer
+        format: int64
+        description: The webhook job ID.
+      policy_id:
+        type: integer
+        format: int64
+        description: The webhook policy ID.
+      event_type:
+        type: string
+        description: The webhook job event type.
+      notify_type:
+        type: string
+        description: The webhook job notify type.
+      status:
+        type: string
+        description: The webhook job status.
+      job_detail:
+        type: string
+        description: The webhook job notify detailed data.
+      creation_time:
+        type: string
+        description: The webhook job creation time.
+        format: date-time
+      update_time:
+        type: string
+        description: The webhook job update time.
+        format: date-time
   InternalConfigurationsResponse:
     type: object
     additionalProperties:

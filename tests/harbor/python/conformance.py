@@ -59,8 +59,8 @@ QUERIES = {
     "searchUserGroups": {"groupname": "crew"},
     "ListLabels": {"scope": "g"},
 }
-# Refused to everyone, and only there when somebody set it up.
-NEVER_PLAIN = {"getInternalconfig", "getCert"}
+# Refused to everyone, only there when somebody set it up, and in need of a webhook's id.
+NEVER_PLAIN = {"getInternalconfig", "getCert", "ListWebhookJobs"}
 
 
 def plain(operation, name):

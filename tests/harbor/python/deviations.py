@@ -28,6 +28,22 @@ _REASONS = [
         "POST /projects/{project_name}/preheat/policies",
         "GET /projects/{project_name}/logs",
         "GET /projects/{project_name}/auditlog-exts",
+        "GET /projects/{project_name_or_id}/immutabletagrules",
+        "GET /projects/{project_name_or_id}/webhook/events",
+        "GET /projects/{project_name_or_id}/webhook/jobs",
+        "GET /projects/{project_name_or_id}/webhook/lasttrigger",
+        "GET /projects/{project_name_or_id}/webhook/policies",
+        "POST /projects/{project_name_or_id}/webhook/policies",
+    )),
+    (404, "there is no such policy, run or task", (
+        "GET /retentions/{id}",
+        "PUT /retentions/{id}",
+        "DELETE /retentions/{id}",
+        "GET /retentions/{id}/executions",
+        "POST /retentions/{id}/executions",
+        "PATCH /retentions/{id}/executions/{eid}",
+        "GET /retentions/{id}/executions/{eid}/tasks",
+        "GET /retentions/{id}/executions/{eid}/tasks/{tid}",
     )),
     (400, "a sort that can't be read", ("GET /replication/executions", "GET /replication/executions/{id}/tasks")),
     (404, "there is no such rule or execution; Harbor's own server answers so too", (
@@ -92,7 +108,30 @@ _REASONS = [
         "GET /system/gc/{gc_id}",
         "PUT /system/gc/{gc_id}",
         "GET /system/gc/{gc_id}/log",
-        "GET /projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}/tasks/{task_id}/logs",
+        "GET /projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}/tasks",
+        "GET /projects/{project_name_or_id}/immutabletagrules",
+        "PUT /projects/{project_name_or_id}/immutabletagrules/{immutable_rule_id}",
+        "POST /projects/{project_name_or_id}/immutabletagrules",
+        "DELETE /projects/{project_name_or_id}/immutabletagrules/{immutable_rule_id}",
+        "GET /projects/{project_name_or_id}/webhook/events",
+        "GET /projects/{project_name_or_id}/webhook/jobs",
+        "GET /projects/{project_name_or_id}/webhook/lasttrigger",
+        "GET /projects/{project_name_or_id}/webhook/policies",
+        "POST /projects/{project_name_or_id}/webhook/policies",
+        "GET /projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}",
+        "PUT /projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}",
+        "DELETE /projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}",
+        "GET /projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/executions",
+        "GET /projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/executions/{execution_id}/tasks",
+        "GET /projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/executions/{execution_id}/tasks/{task_id}/log",
+        "GET /retentions/{id}",
+        "PUT /retentions/{id}",
+        "DELETE /retentions/{id}",
+        "GET /retentions/{id}/executions",
+        "POST /retentions/{id}/executions",
+        "PATCH /retentions/{id}/executions/{eid}",
+        "GET /retentions/{id}/executions/{eid}/tasks",
+        "GET /retentions/{id}/executions/{eid}/tasks/{tid}",
         "GET /system/purgeaudit",
         "GET /system/purgeaudit/{purge_id}",
         "PUT /system/purgeaudit/{purge_id}",
@@ -118,7 +157,17 @@ STATUSES = {
 }
 
 # Operations whose good answer is no JSON, as the description then says of their errors too; Harbor's own errors are JSON.
-ERRORS_AS_JSON = {"getCert", "getPurgeJobLog", "getReplicationLog", "getGCLog", "actionGetJobLog", "GetPreheatLog"}
+ERRORS_AS_JSON = {
+    "getCert",
+    "getPurgeJobLog",
+    "getReplicationLog",
+    "getGCLog",
+    "actionGetJobLog",
+    "GetPreheatLog",
+    "GetLogsOfWebhookTask",
+    "triggerRetentionExecution",
+    "getRetentionTaskLog",
+}
 
 # Operations that are not called, because what they may do would end the run.
 LEFT_OUT = {

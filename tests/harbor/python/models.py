@@ -13,6 +13,7 @@ from harborapi import exceptions as refused
 from harborapi.models import (
     Access,
     Configurations,
+    ImmutableRule,
     Label,
     ProjectMetadata,
     ProjectReq,
@@ -24,6 +25,7 @@ from harborapi.models import (
     ReplicationTrigger,
     Repository,
     ResourceList,
+    RetentionPolicy,
     RobotCreate,
     RobotPermission,
     Schedule,
@@ -32,6 +34,7 @@ from harborapi.models import (
     UserCreationReq,
     UserGroup,
     UserProfile,
+    WebhookPolicy,
 )
 
 URL = os.environ["HARBOR_URL"].rstrip("/") + "/api/v2.0"
@@ -493,13 +496,54 @@ async def run(walk):
             if (await api.get_gc_job(run)).job_status == "Success":
                 break
             await asyncio.sleep(0.1)
-        assert "dry run" in await api.get_gc_log(run)
+        assert "dry run" in await api.get_gc_log(run, as_list=False)
         one_of("it", await api.get_gc_jobs(), lambda one: one.id == run)
 
     @step
     async def gc_schedule():
         await api.update_gc_schedule(collection("Daily", "0 0 0 * * *"))
         same("type", (await api.get_gc_schedule()).schedule.type.value, "Daily")
+
+    @step
+    async def webhook():
+        target = {"type": "http", "address": f"{URL}/ping"}
+        policy = WebhookPolicy(name="py", enabled=False, event_types=["PUSH_ARTIFACT"], targets=[target])
+        hook = number(await api.create_webhook_policy(PROJECT, policy))
+        await api.update_webhook_policy(PROJECT, hook, await api.get_webhook_policy(PROJECT, hook))
+        one_of("it", await api.get_webhook_policies(PROJECT), lambda one: one.id == hook)
+        same("jobs", await api.get_webhook_jobs(PROJECT, hook), [])
+        same("policy_name", (await api.get_webhook_policy_last_trigger(PROJECT))[0].policy_name, "py")
+        assert (await api.get_webhook_supported_events(PROJECT)).event_type
+        await api.delete_webhook_policy(PROJECT, hook)
+
+    everything = {
+        "tag_selectors": [{"kind": "doublestar", "decoration": "matches", "pattern": "**"}],
+        "scope_selectors": {"repository": [{"kind": "doublestar", "decoration": "repoMatches", "pattern": "**"}]},
+    }
+
+    @step
+    async def immutable_rule():
+        rule = number(await api.create_project_immutable_tag_rule(PROJECT, ImmutableRule(**everything)))
+        await api.enable_project_immutable_tagrule(PROJECT, rule, False)
+        same("disabled", (await api.get_project_immutable_tag_rules(PROJECT))[0].disabled, True)
+        await api.delete_project_immutable_tag_rule(PROJECT, rule)
+
+    @step
+    async def retention():
+        assert (await api.get_retention_metadata()).templates
+        scope = {"level": "project", "ref": (await api.get_project(PROJECT)).project_id}
+        rule = {"action": "retain", "template": "latestPushedK", "params": {"latestPushedK": 1}, **everything}
+        policy = number(await api.create_retention_policy(RetentionPolicy(algorithm="or", scope=scope, rules=[rule])))
+        same("the project's policy", await api.get_project_retention_id(PROJECT), policy)
+        await api.update_retention_policy(policy, await api.get_retention_policy(policy))
+        run = number(await api.start_retention_execution(policy, dry_run=True))
+        for _ in range(300):
+            if (await api.get_retention_executions(policy))[0].status == "Success":
+                break
+            await asyncio.sleep(0.1)
+        task = (await api.get_retention_tasks(policy, run))[0]
+        assert INDEX in await api.get_retention_execution_task_log(policy, run, task.id)
+        await api.delete_retention_policy(policy)
 
     @step
     async def icon():

@@ -1,7 +1,7 @@
 resource "harbor_project" "shop" {
   name                   = "shop"
   public                 = false
-  storage_quota          = 10
+  storage_quota          = 10 # then 20
   vulnerability_scanning = true
   cve_allowlist          = ["CVE-2026-1"]
 }
@@ -16,7 +16,7 @@ resource "harbor_user" "ann" {
 resource "harbor_project_member_user" "ann" {
   project_id = harbor_project.shop.id
   user_name  = harbor_user.ann.username
-  role       = "developer"
+  role       = "developer" # then "maintainer"
 }
 
 resource "harbor_group" "crew" {

@@ -19,6 +19,6 @@ resource "harbor_replication" "pull" {
     name = "library/alpine"
   }
   filters {
-    tag = "3.*"
+    tag = "3.*" # then "4.*"
   }
 }

@@ -4,14 +4,14 @@ resource "harbor_project" "builds" {
 
 resource "harbor_retention_policy" "builds" {
   scope    = harbor_project.builds.id
-  schedule = "Daily"
+  schedule = "Daily" # then "0 30 2 * * *"
   rule {
     n_days_since_last_pull = 45
     repo_matching          = "**"
     tag_matching           = "latest"
   }
   rule {
-    most_recently_pushed = 10
+    most_recently_pushed = 10 # then 3
     repo_excluding       = "tmp/**"
     tag_excluding        = "{rc,beta}-*"
     untagged_artifacts   = false
@@ -27,12 +27,12 @@ resource "harbor_retention_policy" "builds" {
 resource "harbor_immutable_tag_rule" "releases" {
   project_id    = harbor_project.builds.id
   repo_matching = "**"
-  tag_matching  = "v*"
+  tag_matching  = "v*" # then "{v,release-}*"
 }
 
 resource "harbor_immutable_tag_rule" "paused" {
   project_id    = harbor_project.builds.id
-  disabled      = true
+  disabled      = true # then false
   repo_matching = "base"
-  tag_excluding = "latest"
+  tag_excluding = "latest" # then "edge"
 }

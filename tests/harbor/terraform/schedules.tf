@@ -1,12 +1,12 @@
 resource "harbor_garbage_collection" "main" {
-  schedule        = "Daily"
+  schedule        = "Daily" # then "Weekly"
   delete_untagged = true
   workers         = 2
 }
 
 resource "harbor_purge_audit_log" "main" {
   schedule             = "0 0 3 * * *"
-  audit_retention_hour = 24
+  audit_retention_hour = 24 # then 48
   include_operations   = "create,pull"
 }
 

@@ -3,7 +3,7 @@ resource "harbor_config_system" "main" {
   robot_name_prefix            = "bot@"
   storage_per_project          = 100
   banner_message {
-    message  = "We move on Friday"
+    message  = "We move on Friday" # then "We have moved"
     type     = "warning"
     closable = true
   }

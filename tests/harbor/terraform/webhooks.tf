@@ -8,9 +8,9 @@ resource "harbor_project_webhook" "deploy" {
   notify_type  = "http"
   address      = "${var.url}/receiver"
   auth_header  = "Bearer 4711"
-  events_types = ["PUSH_ARTIFACT", "SCANNING_COMPLETED", "TAG_RETENTION"]
+  events_types = ["PUSH_ARTIFACT", "SCANNING_COMPLETED", "TAG_RETENTION"] # then ["DELETE_ARTIFACT"]
 
-  # The node never shows the header again.
+  # The node never shows the header again. A new address then needs `-replace`.
   lifecycle {
     ignore_changes = [auth_header]
   }
@@ -21,6 +21,6 @@ resource "harbor_project_webhook" "chat" {
   project_id   = harbor_project.hooked.id
   notify_type  = "slack"
   address      = "${var.url}/chat"
-  enabled      = false
+  enabled      = false # then true
   events_types = ["QUOTA_EXCEED"]
 }

@@ -13,7 +13,7 @@ use protocol::seam::Clock;
 use storage::meta::MetaError;
 
 use super::queue::{HEADS, QueueHead, QueuedEvent, WebhookQueue, max_pending};
-use super::reader::{EventCursor, FoundEvent};
+use super::reader::{EventBatch, EventCursor, FoundEvent};
 use super::{ALLOWED_NETWORKS, EACH_SITE, locked, row};
 use crate::directory::{DirectorySnapshot, StoredItem};
 use crate::registry::Registry;
@@ -34,6 +34,12 @@ const LOOK_BACK: u64 = 4096;
 
 /// How much earlier than its webhook a record may be dated. A site that joins late must not send a project's history.
 const CLOCK_SLACK: Duration = Duration::from_secs(600);
+
+/// Another site's event of this age is part of a backlog, whose older records may follow within as long again.
+const SETTLE: Duration = Duration::from_secs(2);
+
+/// A backlog is put in order once it has so many events, or was waited for so many times.
+const BACKLOG: (usize, u32) = (2000, 15);
 
 type Hooks = BTreeMap<(ScopeId, u32), Webhook>;
 
@@ -91,6 +97,31 @@ impl Registry {
         }
     }
 
+    /// The next events. Sites send what another has missed newest first, so such a backlog is read to its end: else a
+    /// receiver would deploy the oldest push last.
+    async fn read_backlog(&self, cursor: EventCursor) -> Result<EventBatch, MetaError> {
+        let (mut batch, mut seen, mut waits) = (Box::pin(self.read_events(cursor)).await?, 0, 0);
+        while batch.events.len() < BACKLOG.0 && batch.events.iter().any(|found| !found.is_own) {
+            if batch.more {
+                ground::workers::breathe().await;
+            } else {
+                let now = self.now();
+                let has_late = batch.events.iter().skip(seen).any(|found| {
+                    !found.is_own && found.event.time.timestamp().is_some_and(|time| now.since(time) >= SETTLE)
+                });
+                if !has_late || waits == BACKLOG.1 {
+                    break;
+                }
+                (seen, waits) = (batch.events.len(), waits + 1);
+                self.clock.sleep(SETTLE).await;
+            }
+            let next = Box::pin(self.read_events(batch.cursor)).await?;
+            (batch.cursor, batch.more) = (next.cursor, next.more);
+            batch.events.extend(next.events);
+        }
+        Ok(batch)
+    }
+
     /// The place of a webhook's latest record if that is recent, and else of the last record.
     async fn place_of_webhook(&self, (scope, id): (ScopeId, u32)) -> Result<u64, MetaError> {
         const STEP: u64 = 128;
@@ -136,13 +167,13 @@ impl Collector<'_> {
     /// Returns whether there is more to read at once.
     async fn round(&mut self) -> Result<bool, MetaError> {
         let Some(cursor) = self.cursor else { return self.follow_directory().await.map(|()| self.cursor.is_some()) };
-        let batch = self.registry.read_events(cursor).await?;
+        let batch = self.registry.read_backlog(cursor).await?;
         // After the reading, so that each webhook which precedes these events has its queue.
         self.follow_directory().await?;
         if self.cursor.is_none() {
             return Ok(false);
         }
-        let (heads, mut rows) = self.distribute(&batch.events);
+        let (heads, mut rows) = self.distribute(&batch.in_written_order());
         let now = self.registry.clock.monotonic();
         let is_due = Some(batch.cursor) != self.saved.0 && now.saturating_sub(self.saved.1) >= SAVE_EVERY;
         if !heads.is_empty() || is_due {
@@ -157,7 +188,7 @@ impl Collector<'_> {
     }
 
     /// The new heads of the queues that these events change, and the rows of the new deliveries.
-    fn distribute(&self, events: &[FoundEvent]) -> (Vec<(Arc<WebhookQueue>, QueueHead)>, Vec<super::LocalRow>) {
+    fn distribute(&self, events: &[&FoundEvent]) -> (Vec<(Arc<WebhookQueue>, QueueHead)>, Vec<super::LocalRow>) {
         let (mut heads, mut rows) = (BTreeMap::new(), Vec::new());
         if events.is_empty() || !self.registry.directory.read(are_enabled) {
             return (Vec::new(), rows);

@@ -14,7 +14,10 @@ use wire::webhooks::{RegistryEvent, RegistryEventType as Type};
 use crate::registry::Registry;
 
 /// The most tags that the event of a deleted manifest names.
-const MAX_TAGS: u64 = 32;
+const MAX_TAGS: usize = 32;
+
+/// How many places before a deleted manifest its tags are looked for. Places have gaps: a record takes several.
+const TAGS_WITHIN: u64 = 256;
 
 /// What a record says, before it is an event.
 struct Change {
@@ -139,10 +142,11 @@ impl Registry {
     /// The tags of a deleted manifest: their records come right before its own.
     async fn tags_deleted_with(&self, place: u64, image: &(RepositoryName, Digest)) -> Result<Vec<String>, MetaError> {
         let (mut tags, meta) = (Vec::new(), self.store.meta());
-        for before in (place.saturating_sub(MAX_TAGS).max(1)..place).rev() {
-            let Some(held) = meta.kept(before - 1, 1).await?.0.pop() else { break };
+        for before in (place.saturating_sub(TAGS_WITHIN).max(1)..place).rev() {
+            let (mut next, at) = meta.kept(before - 1, 1).await?;
+            let Some(held) = next.pop().filter(|_| at == before) else { continue };
             let Some((repository, tag, None)) = tag_of(&held) else { break };
-            if repository != image.0 || self.named_before(&held).await? != Some(image.1) {
+            if tags.len() == MAX_TAGS || repository != image.0 || self.named_before(&held).await? != Some(image.1) {
                 break;
             }
             tags.insert(0, tag.to_string());

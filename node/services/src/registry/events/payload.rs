@@ -173,6 +173,9 @@ fn resources(event: &RegistryEvent, host: &str) -> Value {
         let mut resource = json!({ "digest": event.digest, "resource_url": url });
         if let Some(tag) = tag {
             resource["tag"] = json!(tag);
+        } else if matches!(event.kind, Type::PushArtifact | Type::PullArtifact | Type::DeleteArtifact) {
+            // Receivers that were written for Harbor count on this field.
+            resource["tag"] = json!(event.digest);
         }
         if let Some(status) = scan_status(event.kind) {
             let mut overview = event.details.clone();
@@ -278,6 +281,8 @@ mod tests {
         let pushed = rendered(WebhookFormat::CloudEvents, &of(Type::PushArtifact, json!({})));
         assert_eq!([&pushed["type"], &pushed["source"]], ["harbor.artifact.pushed", "/projects/4/webhook/policies/3"]);
         assert_eq!(pushed["data"]["resources"][0]["resource_url"], "reg.example/team/webhook-test:test");
+        let untagged = RegistryEvent { tags: Vec::new(), ..of(Type::PushArtifact, json!({})) };
+        assert_eq!(rendered(WebhookFormat::Default, &untagged)["event_data"]["resources"][0]["tag"], untagged.digest);
         let data = |kind, details| rendered(WebhookFormat::Default, &of(kind, details))["event_data"].take();
         let scanned = data(Type::ScanningCompleted, json!({ "severity": "High" }));
         let overview = &scanned["resources"][0]["scan_overview"][REPORT_TYPE];

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use protocol::record::{ScopeId, StoredRecord};
+use protocol::record::{HybridTime, ScopeId, StoredRecord};
 use serde::{Deserialize, Serialize};
 use storage::meta::MetaError;
 use wire::webhooks::{RegistryEvent, RegistryEventPage, RegistryEventType};
@@ -37,6 +37,8 @@ pub(super) struct FoundEvent {
     pub(super) scope: ScopeId,
     /// The place of its record; `None` for an entry of the audit log.
     pub(super) record: Option<u64>,
+    /// When its record was written.
+    written: Option<HybridTime>,
     /// Whether it happened at this site.
     pub(super) is_own: bool,
     /// The cursor after it.
@@ -49,6 +51,19 @@ pub(super) struct EventBatch {
     pub(super) cursor: EventCursor,
     pub(super) more: bool,
     purged: bool,
+}
+
+impl EventBatch {
+    /// The events, with those of records in the order in which they were written. The others stay where they are.
+    pub(super) fn in_written_order(&self) -> Vec<&FoundEvent> {
+        let mut sorted: Vec<_> = self.events.iter().filter(|found| found.written.is_some()).collect();
+        sorted.sort_by_key(|found| found.written);
+        let mut sorted = sorted.into_iter();
+        self.events
+            .iter()
+            .filter_map(|found| if found.written.is_some() { sorted.next() } else { Some(found) })
+            .collect()
+    }
 }
 
 /// The events on one page of one source. Of their cursors only this source's half is set.
@@ -192,6 +207,7 @@ impl Registry {
                 event,
                 scope: held.record.scope(),
                 record: Some(*place),
+                written: Some(held.record.time()),
                 is_own: held.record.author() == self.store.meta().author(),
                 cursor: EventCursor { records: *place, audit: 0 },
             }));
@@ -212,9 +228,30 @@ impl Registry {
             page.end = entry.seq;
             if let Some((event, scope)) = from_audit::event_of(&entry, &site).zip(entry.told.scope) {
                 let cursor = EventCursor { records: 0, audit: entry.seq };
-                page.events.push_back(FoundEvent { event, scope, record: None, is_own: true, cursor });
+                page.events.push_back(FoundEvent { event, scope, record: None, written: None, is_own: true, cursor });
             }
         }
         page
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_that_arrived_newest_first_are_put_in_order() {
+        let found = |(id, written): (&str, Option<u64>)| FoundEvent {
+            event: super::super::payload::test_event("team", "ann", "shop", protocol::Timestamp(0), id.into()),
+            scope: ScopeId([0; 32]),
+            record: None,
+            written: written.map(HybridTime),
+            is_own: false,
+            cursor: EventCursor::default(),
+        };
+        let events = Vec::from([("c", Some(3)), ("pull", None), ("b", Some(2)), ("a", Some(1))].map(found));
+        let batch = EventBatch { events, cursor: EventCursor::default(), more: false, purged: false };
+        let ids: Vec<_> = batch.in_written_order().into_iter().map(|found| found.event.id.as_str()).collect();
+        assert_eq!(ids, ["a", "pull", "b", "c"]);
     }
 }

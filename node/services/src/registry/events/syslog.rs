@@ -1,5 +1,6 @@
 //! Forwards this site's audit log to a syslog server (RFC 5424). State: the position of the last entry that it got.
 
+use std::fmt::Write as _;
 use std::time::Duration;
 
 use storage::audit::{AuditEntry, AuditOutcome};
@@ -65,9 +66,10 @@ impl SyslogEndpoint {
         let severity = if entry.told.outcome == AuditOutcome::Done { SEVERITIES.1 } else { SEVERITIES.0 };
         let mut json = serde_json::json!(entry);
         json["chain"] = entry.chain.to_string().into();
-        if json.to_string().len() > MAX_MESSAGE {
+        if in_ascii(&json).len() > MAX_MESSAGE {
             (json["told"]["before"], json["told"]["after"]) = Default::default();
         }
+        let json = in_ascii(&json);
         let (priority, time, kind) =
             (FACILITY * 8 + severity, wire::time(entry.act.at), entry.told.event_type().name());
         let message = format!("<{priority}>1 {time} {host} portolan - {kind:.32} - {json}");
@@ -77,6 +79,19 @@ impl SyslogEndpoint {
             Transport::Udp => message,
         }
     }
+}
+
+/// JSON in ASCII. RFC 5424 wants a byte order mark before UTF-8, and many readers of JSON refuse one.
+fn in_ascii(json: &serde_json::Value) -> String {
+    let mut text = String::new();
+    for unit in json.to_string().encode_utf16() {
+        if let Some(byte) = u8::try_from(unit).ok().filter(u8::is_ascii) {
+            text.push(char::from(byte));
+        } else {
+            let _ = write!(text, "\\u{unit:04x}");
+        }
+    }
+    text
 }
 
 impl Registry {
@@ -158,6 +173,13 @@ impl Registry {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn entries_are_ascii_and_say_the_same() {
+        let json = serde_json::json!({ "name": "größe\u{2028}\u{1f6a2}\n" });
+        assert!(in_ascii(&json).is_ascii());
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&in_ascii(&json)).unwrap(), json);
+    }
 
     #[test]
     fn endpoints_are_read_as_people_type_them() {
