@@ -154,10 +154,10 @@ func (w *walk) preheating(there pushed) {
 }
 
 func (w *walk) icons(there pushed) {
-	w.step("icon: of an image", func(t *step) {
-		all, err := w.admin.Artifact.ListArtifacts(ctx, &artifact.ListArtifactsParams{ProjectName: there.project, RepositoryName: strings.ReplaceAll(there.repository, "/", "%2F")})
+	w.step("icon: of a report", func(t *step) {
+		report, err := w.admin.Artifact.GetArtifact(ctx, &artifact.GetArtifactParams{ProjectName: there.project, RepositoryName: escaped(there.repository), Reference: there.accessory})
 		t.answered(w.admin, err, 200)
-		got, err := w.stranger.Icon.GetIcon(ctx, &icon.GetIconParams{Digest: all.Payload[0].Icon})
+		got, err := w.stranger.Icon.GetIcon(ctx, &icon.GetIconParams{Digest: report.Payload.Icon})
 		t.answered(w.stranger, err, 200)
 		picture, err := base64.StdEncoding.DecodeString(got.Payload.Content)
 		t.that(err == nil && len(picture) > 0 && strings.HasPrefix(got.Payload.ContentType, "image/"), "%s", w.stranger.wire.body)

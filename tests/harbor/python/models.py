@@ -547,7 +547,7 @@ async def run(walk):
 
     @step
     async def icon():
-        assert (await api.get_icon((await api.get_artifact(PROJECT, REPOSITORY, IMAGE)).icon)).content
+        assert (await api.get_icon((await api.get_artifact(PROJECT, REPOSITORY, ACCESSORY)).icon)).content
 
     @step
     async def replication_policy():

@@ -67,7 +67,7 @@ fn the_audit_log_reaches_rsyslog_by_tcp_tls_and_udp_also_after_an_outage_a_purge
     node.restart();
     let parameters = json!({ "audit_retention_hour": 1, "include_event_types": "create_project" });
     let purge = json!({ "schedule": { "type": "Manual" }, "parameters": parameters });
-    node.admin().post_json("/api/v2.0/system/purgeaudit", &purge).expect(201);
+    node.admin().post_json("/api/v2.0/system/purgeaudit/schedule", &purge).expect(201);
     let ended = || node.admin().get("/api/v2.0/system/purgeaudit/1").json()["job_status"] == "Success";
     wait::until("the purge", SOON, || ended().then_some(()));
     let log = node.admin().get("/api/v2.0/system/purgeaudit/1/log").text();

@@ -66,7 +66,7 @@ fn a_setting_that_nothing_obeys_is_refused() {
         ("scan_all_policy", json!({"type": "daily", "parameter": {"daily_time": 3600}})),
         ("auth_mode", json!("oidc_auth")),
         ("oidc_client_secret", json!("secret")),
-        ("audit_log_forward_endpoint", json!("syslog.example:514")),
+        ("uaa_endpoint", json!("https://uaa.example")),
     ] {
         assert!(api(&admin, "PUT", "/configurations", &json!({name: value})).expect(400).text().contains(name));
     }

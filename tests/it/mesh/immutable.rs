@@ -54,7 +54,8 @@ fn no_way_moves_or_deletes_an_immutable_tag_at_any_site() {
     let whole = first.cli(&["project", "delete", "library", "--full", "--yes"]);
     assert!(!whole.succeeded() && whole.everything().contains("immutable"), "{whole:?}");
     ask(&first, "gc --now --yes");
-    pulls(&shop, "library/app:v1", &release);
+    pulls(&first, "library/app:v1", &release);
+    assert_eq!(shop.web().get(&format!("/v2/{APP}/manifests/v1")).body, release.manifest);
 
     // What stays possible: the same digest, other tags, and each further signature.
     let (web, signature) = (first.admin(), format!("{}.sig", release.digest.replace(':', "-")));

@@ -21,8 +21,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
 };
 
 /// The types of artifacts and accessories that share a picture, and its outline. The last is for all others.
-const OUTLINES: [(&[&str], &str); 7] = [
-    (&["IMAGE"], "M12 2 3 7v10l9 5 9-5V7zM3 7l9 5 9-5M12 12v10"),
+const OUTLINES: [(&[&str], &str); 6] = [
     (&["CHART"], "M12 6a6 6 0 1 0 0 12 6 6 0 0 0 0-12M12 2v20M2 12h20M5 5l14 14M19 5 5 19"),
     (&["WASM"], "M3 3h6a3 3 0 0 0 6 0h6v18H3zM7 11l2 7 3-6 3 6 2-7"),
     (&["CNAI", "MODEL"], "M4 6l8 6-8 6M4 6h16l-8 6 8 6H4"),
@@ -42,8 +41,11 @@ static PICTURES: LazyLock<[(String, String); OUTLINES.len()]> = LazyLock::new(||
     })
 });
 
-/// The digest of the picture of a type of artifact or accessory.
+/// The digest of the picture of a type of artifact or accessory. Images and plain accessories have none, as in version 0.2.
 pub(super) fn digest_of(kind: &str) -> String {
+    if matches!(kind, "IMAGE" | "subject.accessory") {
+        return String::new();
+    }
     let found = OUTLINES.iter().zip(&*PICTURES).find(|((kinds, _), _)| kinds.is_empty() || kinds.contains(&kind));
     found.map(|(_, (digest, _))| digest.clone()).unwrap_or_default()
 }

@@ -47,7 +47,7 @@ fn named<'a>(ask: &'a Ask<'_>, variable: &str) -> &'a str {
 /// A log as Harbor's clients get it.
 pub(super) fn log_text(log: &JobLog) -> Response {
     let dropped = (log.dropped > 0).then(|| format!("({} earlier lines were dropped)\n", log.dropped));
-    let lines = log.lines.iter().map(|line| format!("{} {}\n", Timestamp(line.at), line.text));
+    let lines = log.lines.iter().map(|line| format!("{} {}\n", wire::time(Timestamp(line.at)), line.text));
     Ask::text(dropped.into_iter().chain(lines).collect::<String>())
 }
 

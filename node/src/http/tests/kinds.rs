@@ -59,9 +59,10 @@ async fn each_kind_of_artifact_has_its_type_icon_readme_and_files() {
     edge.push_image("open/image", Some("1"), "image").await;
 
     let at = |name: &str| format!("/projects/open/repositories/{name}/artifacts/1");
+    let image = edge.shown_at(&at("image")).await;
+    assert_eq!([&image["type"], &image["icon"]], ["IMAGE", ""]);
     let mut icons = std::collections::BTreeSet::new();
-    for (name, kind) in [("model", "CNAI"), ("chart", "CHART"), ("wasm", "WASM"), ("sbom", "SBOM"), ("image", "IMAGE")]
-    {
+    for (name, kind) in [("model", "CNAI"), ("chart", "CHART"), ("wasm", "WASM"), ("sbom", "SBOM")] {
         let artifact = edge.shown_at(&at(name)).await;
         assert_eq!(artifact["type"], kind);
         let icon = edge.shown_at(&format!("/icons/{}", artifact["icon"].as_str().unwrap())).await;

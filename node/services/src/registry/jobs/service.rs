@@ -18,7 +18,6 @@ fn job_type(kind: &str) -> String {
     match kind {
         "gc" => "GARBAGE_COLLECTION".into(),
         "audit-purge" => "PURGE_AUDIT_LOG".into(),
-        "replicate" => "REPLICATION".into(),
         other => other.replace('-', "_").to_uppercase(),
     }
 }

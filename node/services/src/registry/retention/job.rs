@@ -134,8 +134,8 @@ fn note_deleted(
         return;
     }
     let listed = deleted().take(MAX_LISTED).map(|verdict| {
-        let reference = verdict.tags.first().cloned().unwrap_or_else(|| verdict.digest.to_string());
-        json!({ "type": "image", "status": "SUCCESS", "name_tag": format!("{}:{reference}", name.path()) })
+        let reference = verdict.tags.first().map_or_else(|| format!("@{}", verdict.digest), |tag| format!(":{tag}"));
+        json!({ "type": "image", "status": "SUCCESS", "name_tag": format!("{}{reference}", name.path()) })
     });
     let details = json!({
         "message": format!("deleted {count} of {} images in {name}", verdicts.len()),
