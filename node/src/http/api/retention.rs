@@ -1,7 +1,6 @@
 //! Harbor's routes for retention and immutable tags, and the dry run. The rules themselves are governed kinds. No state.
 
 use http::StatusCode;
-use serde_json::Value;
 use storage::meta::ListingRange;
 use wire::retention::{
     HarborTagRule, RetentionExecution, RetentionPolicy, RetentionPreview, RetentionRunReq, RetentionStopReq,

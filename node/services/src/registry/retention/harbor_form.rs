@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::record::governed::{ImmutableRule, KeepLimit, RetentionRule, TagSelection};
-use serde_json::{Value, json};
+use serde_json::json;
 use wire::retention::{
     HarborSelector, HarborTagRule, RetentionTemplate, RetentionTemplates, SelectorTemplate, TemplateParameter,
 };
