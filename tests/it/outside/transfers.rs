@@ -57,6 +57,14 @@ fn images_go_to_docker_registry_and_come_back_whole_and_nothing_is_sent_twice() 
     assert_eq!(there.served("PUT", &[], 201), writes);
     assert_eq!(there.web.get("/v2/_catalog").json()["repositories"], json!(["copy/app", "copy/deep/till"]));
     assert!(!there.web.get("/v2/copy/app/tags/list").text().contains("v3-rc"));
+    // Webhooks hear of each repository that was copied, and not of the run that found nothing to do.
+    let events = wait::until("the events", SOON, || {
+        let events = read(&node.admin(), "/mesh/event-log?type=replication")["events"].take();
+        (events.as_array()?.len() >= 2).then_some(events)
+    });
+    let mut names: Vec<_> = events.as_array().unwrap().iter().map(|it| it["details"]["name"].to_string()).collect();
+    names.sort();
+    assert_eq!(names, ["\"app\"", "\"deep/till\""]);
 
     // It has no referrers API, so the referrers come back only if the tags that stand in for it are right.
     let mut other = TestNode::plain();

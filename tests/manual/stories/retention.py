@@ -31,7 +31,7 @@ def retention(world: World) -> None:
     first.run(TAGS).has("would delete 1 of 4")
 
     first.type("immutable shop create")
-    first.run("portolan artifact delete shop/till:1.0.0 --yes 2>&1 | grep 'immutable by the rule releases'")
+    first.run("portolan artifact delete shop/till:1.0.0 --yes", code=1).has("immutable by the rule releases")
     images.pull(first, "shop/till:1.0.0", release)
     first.type_block("--disabled=false")
 

@@ -190,7 +190,10 @@ fn resources(event: &RegistryEvent, host: &str) -> Value {
 
 fn replication(event: &RegistryEvent, around: &Surroundings, (host, name): (&str, &str)) -> Value {
     let status = event.details.get("status").and_then(Value::as_str).unwrap_or_default();
-    let references = if event.tags.is_empty() { vec![event.digest.clone()] } else { event.tags.clone() };
+    // The task of a rule for an outside registry is about a whole repository.
+    let name = event.details.get("name").and_then(Value::as_str).unwrap_or(name);
+    let by_digest = event.tags.is_empty() && !event.digest.is_empty();
+    let references = if by_digest { vec![event.digest.clone()] } else { event.tags.clone() };
     let mut artifact = json!({ "type": "image", "status": status, "name_tag": name, "references": references });
     let mut replication = json!({
         "harbor_hostname": host,
@@ -198,9 +201,10 @@ fn replication(event: &RegistryEvent, around: &Surroundings, (host, name): (&str
         "artifact_type": "image",
         "trigger_type": "event_based",
         "execution_timestamp": seconds(event),
-        "dest_resource": {
-            "registry_name": event.site, "registry_type": "harbor", "endpoint": around.url, "namespace": event.project,
-        },
+    });
+    let own_side = if event.details.get("outgoing") == Some(&json!(true)) { "src_resource" } else { "dest_resource" };
+    replication[own_side] = json!({
+        "registry_name": event.site, "registry_type": "harbor", "endpoint": around.url, "namespace": event.project,
     });
     if status == "Success" {
         replication["successful_artifact"] = json!([artifact]);

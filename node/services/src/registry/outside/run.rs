@@ -6,9 +6,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ground::workers::places::Party;
+use protocol::RepositoryName;
 use protocol::record::governed::{ReplicationRule, RuleTrigger};
+use serde_json::json;
 use tokio::sync::Semaphore;
 use wire::replication::ReplicationStatus;
+use wire::webhooks::RegistryEventType;
 
 use super::error::TransferError;
 use super::job::{Replicated, ReplicationJob};
@@ -20,6 +23,7 @@ use crate::directory::UpstreamEntry;
 use crate::jobs::JobHandle;
 use crate::proxy::{UpstreamClient, UpstreamThrottle};
 use crate::registry::Registry;
+use crate::registry::events::NotedEvent;
 
 /// Repositories, and blobs, that one execution copies at the same time.
 const TASKS_AT_ONCE: usize = 4;
@@ -144,9 +148,26 @@ impl<'a> Run<'a> {
             tally.succeeded += 1;
         }
         task.ended = Some(now);
+        self.note_end(&task);
         tally.bytes += task.bytes;
         self.job.progress(tally.succeeded + tally.failed, Some(tally.total), "repositories");
         Ok(self.registry.store.meta().put_locals(vec![task.row(self.number), tally.row(self.number)]).await?)
+    }
+
+    /// Tells webhooks of a task that failed or copied blobs. The project's members read this, so it names nothing outside.
+    fn note_end(&self, task: &StoredTask) {
+        let has_failed = task.status == ReplicationStatus::Failed;
+        let (own, way) = if self.rule.pulls { (&task.destination, "from") } else { (&task.source, "to") };
+        let Ok(own) = own.parse::<RepositoryName>() else { return };
+        if self.order.dry_run || !(has_failed || task.bytes > 0) {
+            return;
+        }
+        let (status, verb) = if has_failed { ("Error", "was not copied") } else { ("Success", "was copied") };
+        let message = format!("{own} {verb} {way} an outside registry: see the execution {}", self.number);
+        let details = json!({ "status": status, "message": message, "name": own.path(), "outgoing": !self.rule.pulls });
+        let kind = RegistryEventType::Replication;
+        let event = NotedEvent { kind, project: own.project(), image: None, tags: Vec::new(), details };
+        self.registry.note_event(event, None);
     }
 
     pub(super) async fn save_task(&self, task: &StoredTask) -> Result<(), TransferError> {
