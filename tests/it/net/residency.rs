@@ -99,8 +99,9 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
             .expect(status);
     }
 
-    // Lists come from records, and other repositories travel as before.
-    for (query, length) in [("", 2), ("?q=type%3DIMAGE", 1)] {
+    // Lists come from records, also for the manifest that the site still has. Other repositories travel as before.
+    assert_eq!(outside.get(&format!("{API}/eu-app/artifacts/before")).expect(200).json()["type"], "UNKNOWN");
+    for (query, length) in [("", 2), ("?q=type%3DIMAGE", 0)] {
         let listed = outside.get(&format!("{API}/eu-app/artifacts{query}")).expect(200).json();
         assert_eq!(listed.as_array().unwrap().len(), length, "{listed}");
     }

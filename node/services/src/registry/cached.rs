@@ -212,12 +212,15 @@ impl Registry {
         self.cached_view(name, &image).await?.ok_or(why)
     }
 
-    /// A manifest, pushed or cached.
+    /// A manifest, pushed or cached. `None` outside its regions, where a site may still have it from before the policy.
     pub(super) async fn stored(
         &self,
         name: &RepositoryName,
         reference: &Reference,
     ) -> Result<Option<StoredManifest>, ShelfError> {
+        if self.check_region(name).is_err() {
+            return Ok(None);
+        }
         if let Some(own) = self.store.meta().manifest(name, reference).await.map_err(InternalFault::from)? {
             return Ok(Some(own));
         }

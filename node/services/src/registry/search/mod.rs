@@ -192,9 +192,8 @@ impl Registry {
         if facts.lacks(terms, |term| matches!(term, SearchTerm::Tag(_))) {
             return Ok(());
         }
-        // A site outside the regions may still have manifests from before the policy.
         let stored = self.stored(name, &Reference::Digest(view.digest)).await?;
-        let described = stored.filter(|_| self.check_region(name).is_ok()).map(|it| Described::read(&it));
+        let described = stored.map(|it| Described::read(&it));
         let is_unread = described.is_none();
         if let Some(described) = described {
             let config = described.config.filter(|(_, size)| described.is_image() && *size <= describe::MAX_CONFIG);
