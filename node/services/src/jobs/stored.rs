@@ -153,9 +153,9 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     /// [`MetaError`] when the store can't be read. A store that takes no writes is no error.
     pub async fn open(self: &Arc<Self>, host: &H, config: &Config, mut inherited: JobRows) -> Result<(), MetaError> {
         let mut rows = stored_rows(self.store.meta()).await?;
-        self.open_pauses(&rows);
         inherited.retain(|key, _| !rows.contains_key(key));
         rows.extend(inherited.clone());
+        self.open_pauses(&rows);
         self.state().unsaved.extend(inherited.into_iter().map(|(key, bytes)| (key, Some(bytes))));
         let mut unfinished = Vec::new();
         for kind in &self.kinds {

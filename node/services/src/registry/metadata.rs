@@ -259,8 +259,10 @@ mod tests {
         ("proxy_cache_bytes", "1GiB"),
     ];
 
-    /// Read by gates and scanning, whose tests switch them on.
-    const OF_SECURITY: [&str; 8] = [
+    /// Read by retention, gates and scanning, whose tests switch them on.
+    const TESTED_ELSEWHERE: [&str; 10] = [
+        RETENTION_SCHEDULE,
+        RETENTION_WITHOUT_SITES,
         "enable_content_trust",
         "enable_content_trust_cosign",
         "prevent_vul",
@@ -273,7 +275,7 @@ mod tests {
 
     #[test]
     fn each_name_has_a_reader() {
-        for (name, _) in NAMES.into_iter().filter(|(name, _)| !OF_SECURITY.contains(name)) {
+        for (name, _) in NAMES.into_iter().filter(|(name, _)| !TESTED_ELSEWHERE.contains(name)) {
             let mut settings = ProjectSettings::new(protocol::Timestamp(1), false, false);
             if [PUBLIC, SPARSE, TAG_HOME].contains(&name) {
                 let mut change = ProjectChange::default();
