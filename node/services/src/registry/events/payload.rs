@@ -173,6 +173,9 @@ fn resources(event: &RegistryEvent, host: &str) -> Value {
         let mut resource = json!({ "digest": event.digest, "resource_url": url });
         if let Some(tag) = tag {
             resource["tag"] = json!(tag);
+        } else if matches!(event.kind, Type::PushArtifact | Type::PullArtifact | Type::DeleteArtifact) {
+            // Receivers that were written for Harbor count on this field.
+            resource["tag"] = json!(event.digest);
         }
         if let Some(status) = scan_status(event.kind) {
             let mut overview = event.details.clone();
@@ -187,7 +190,10 @@ fn resources(event: &RegistryEvent, host: &str) -> Value {
 
 fn replication(event: &RegistryEvent, around: &Surroundings, (host, name): (&str, &str)) -> Value {
     let status = event.details.get("status").and_then(Value::as_str).unwrap_or_default();
-    let references = if event.tags.is_empty() { vec![event.digest.clone()] } else { event.tags.clone() };
+    // The task of a rule for an outside registry is about a whole repository.
+    let name = event.details.get("name").and_then(Value::as_str).unwrap_or(name);
+    let by_digest = event.tags.is_empty() && !event.digest.is_empty();
+    let references = if by_digest { vec![event.digest.clone()] } else { event.tags.clone() };
     let mut artifact = json!({ "type": "image", "status": status, "name_tag": name, "references": references });
     let mut replication = json!({
         "harbor_hostname": host,
@@ -195,9 +201,10 @@ fn replication(event: &RegistryEvent, around: &Surroundings, (host, name): (&str
         "artifact_type": "image",
         "trigger_type": "event_based",
         "execution_timestamp": seconds(event),
-        "dest_resource": {
-            "registry_name": event.site, "registry_type": "harbor", "endpoint": around.url, "namespace": event.project,
-        },
+    });
+    let own_side = if event.details.get("outgoing") == Some(&json!(true)) { "src_resource" } else { "dest_resource" };
+    replication[own_side] = json!({
+        "registry_name": event.site, "registry_type": "harbor", "endpoint": around.url, "namespace": event.project,
     });
     if status == "Success" {
         replication["successful_artifact"] = json!([artifact]);
@@ -278,6 +285,8 @@ mod tests {
         let pushed = rendered(WebhookFormat::CloudEvents, &of(Type::PushArtifact, json!({})));
         assert_eq!([&pushed["type"], &pushed["source"]], ["harbor.artifact.pushed", "/projects/4/webhook/policies/3"]);
         assert_eq!(pushed["data"]["resources"][0]["resource_url"], "reg.example/team/webhook-test:test");
+        let untagged = RegistryEvent { tags: Vec::new(), ..of(Type::PushArtifact, json!({})) };
+        assert_eq!(rendered(WebhookFormat::Default, &untagged)["event_data"]["resources"][0]["tag"], untagged.digest);
         let data = |kind, details| rendered(WebhookFormat::Default, &of(kind, details))["event_data"].take();
         let scanned = data(Type::ScanningCompleted, json!({ "severity": "High" }));
         let overview = &scanned["resources"][0]["scan_overview"][REPORT_TYPE];
