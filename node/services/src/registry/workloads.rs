@@ -51,6 +51,9 @@ fn origin_of(trust: &WorkloadTrust) -> Option<KeyOrigin> {
 impl Registry {
     /// Fetches the key sets that are due. Without trusts that need it, or at a site that is no authority, it does nothing.
     pub async fn fetch_issuer_keys(&self, unknown: &UnknownIssuerKeys) {
+        if !self.directory.may_govern() {
+            return;
+        }
         let mut origins: BTreeMap<KeyOrigin, Vec<u32>> = BTreeMap::new();
         self.directory.read(|book| {
             for (origin, id) in book.workload_trusts().filter_map(|trust| Some((origin_of(trust)?, trust.id))) {
@@ -58,9 +61,6 @@ impl Registry {
             }
         });
         self.key_fetches.all().retain(|origin, _| origins.contains_key(origin));
-        if origins.is_empty() || !self.directory.may_govern() {
-            return;
-        }
         for (origin, trusts) in origins {
             let (now, last) =
                 (self.clock.monotonic(), self.key_fetches.all().get(&origin).cloned().unwrap_or_default());

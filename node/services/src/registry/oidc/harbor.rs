@@ -2,14 +2,18 @@
 //! No state.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use protocol::record::governed::OidcProvider;
 use serde_json::{Value, json};
 use wire::oidc::OidcProviderReq;
 
-use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, Wording};
-use crate::registry::Registry;
+use crate::directory::{
+    DirectoryDraft, DirectoryError, DirectorySnapshot, HARBOR_PROVIDER, OIDC_GROUP, Wording, group_key,
+};
+use crate::policy::ProjectPermit;
 use crate::registry::governed::{GovernedResource, OidcProviderKind, invalid};
+use crate::registry::{MemberSelector, Registry};
 
 /// The setting that is never shown.
 pub(in crate::registry) const CLIENT_SECRET: &str = "oidc_client_secret";
@@ -72,6 +76,31 @@ fn translate(name: &str, value: &Value, to: &mut OidcProviderReq) -> Result<bool
 }
 
 impl Registry {
+    /// The group that stands for a provider's group, which a client of Harbor adds to a project by its name. As in Harbor,
+    /// it is created if need be. Without a provider, the name is that of a local group.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    pub async fn onboard_provider_group(
+        &self,
+        permit: &ProjectPermit,
+        name: String,
+        request: &Arc<str>,
+    ) -> Result<MemberSelector, DirectoryError> {
+        let Some(source) = self.directory.read(|book| book.implied_source(OIDC_GROUP, &name))? else {
+            return Ok(MemberSelector::GroupNamed(name));
+        };
+        let find_or_create = |draft: &mut DirectoryDraft<'_>| {
+            if let Some(group) = draft.book.groups_mapped_to(group_key(source, &name)).next() {
+                return Ok(group.is.id);
+            }
+            let longer = format!("{name}@{}", draft.book.source_state(source).unwrap_or_default().0);
+            let free = if draft.book.group(&name).is_none() { &name } else { &longer };
+            draft.create_outside_group(free, source, &name)
+        };
+        self.directory.change(&self.act(permit.actor(), request), find_or_create).await.map(MemberSelector::Group)
+    }
+
     /// Writes what a change of settings means for the provider.
     pub(in crate::registry) fn configure_provider(
         &self,
@@ -98,7 +127,7 @@ impl Registry {
         if old.is_none() || is_on != was_on {
             request.disabled = Some(!is_on);
         }
-        let fresh = || OidcProvider { name: crate::directory::HARBOR_PROVIDER.into(), ..OidcProvider::default() };
+        let fresh = || OidcProvider { name: HARBOR_PROVIDER.into(), ..OidcProvider::default() };
         let mut new = old.cloned().unwrap_or_else(fresh);
         OidcProviderKind::apply(&request, &mut new)?;
         OidcProviderKind::check_issuer_stays(book, old, &new)?;

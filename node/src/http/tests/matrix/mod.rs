@@ -173,7 +173,7 @@ fn value_of(route: &Route, variable: &str, object: Object, world: &World) -> Str
         "id" => number("own quota".into()),
         "job_id" => "scrub-999999".to_owned(),
         "job_type" | "pool_id" => if object == Object::Absent { "absent" } else { "all" }.to_owned(),
-        "gc_id" => "999999".to_owned(),
+        "gc_id" | "key_id" => "999999".to_owned(),
         "digest" => world.digest.to_string(),
         "search_name" => "mine".to_owned(),
         "preheat_instance_name" => "absent".to_owned(),
