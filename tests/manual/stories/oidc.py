@@ -51,7 +51,7 @@ def people(world: World) -> None:
     box.type_block("provider create")
     box.type_block("group create")
     box.write("identity.yaml", world.page.file("providers:"))
-    assert "corp" not in box.run("portolan apply -f identity.yaml --dry-run | grep -v '^ *=' || true")
+    box.run("portolan apply -f identity.yaml --dry-run").has("0 to create, 0 to change")
 
     login = laptop.start(world.page.command("portolan login"))
     login.prints("confirm the code")
