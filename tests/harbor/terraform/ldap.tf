@@ -30,5 +30,6 @@ resource "harbor_project_member_group" "developers" {
   project_id    = harbor_project.shop.id
   role          = "developer"
   type          = "ldap"
+  group_name    = harbor_group.developers.group_name
   ldap_group_dn = harbor_group.developers.ldap_group_dn
 }

@@ -72,14 +72,11 @@ fn a_person_logs_in_and_gets_the_roles_of_nested_groups() {
     // A second run changes nothing, and pruning spares the people of a source.
     let plan = run(&node, &format!("apply -f {} --prune --dry-run", file.display())).to_string();
     assert!(!plan.contains("\"change\"") && !plan.contains("\"create\"") && !plan.contains("ada"), "{plan}");
-    until("the audit log to name source and group", || {
-        let entries = run(&node, "audit list");
-        let names_both =
-            |entry: &Value| ["ldap/corp", "create", "ada", "everybody"].iter().all(|it| entry.to_string().contains(it));
-        entries.as_array().unwrap().iter().any(names_both)
-    });
-    let told =
-        run(&node, "audit list").to_string() + &node.log() + &run(&node, "identity directory show corp").to_string();
+    let audit = || node.cli(&["audit", "export"]).expect_success().stdout();
+    let has_entry = |words: &[&str]| audit().lines().any(|entry| words.iter().all(|word| entry.contains(word)));
+    until("the audit log to name source and group", || has_entry(&["ldap/corp", "create", "ada", "everybody"]));
+    until("the audit log to name the credential", || has_entry(&["login", "ada", "\"directory\""]));
+    let told = audit() + &node.log() + &run(&node, "identity directory show corp").to_string();
     assert!(!told.contains(READER_PASSWORD) && !told.contains(ADA));
 }
 

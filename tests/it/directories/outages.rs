@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tests::port;
 use tests::process::Signal;
-use tests::slapd::person;
+use tests::slapd::{group, person};
 
 use super::*;
 use crate::mesh::{invite, setup};
@@ -109,7 +109,7 @@ fn a_shop_with_a_server_of_its_own_believes_it_but_gives_no_rights_by_it() {
     let Some(ldap) = directory() else { return };
     ldap.add_group("admins", &[]);
     let mut hq = site(None);
-    connect(&hq, "corp", &ldap, &format!("--refresh 1h --admin-group {}", slapd::group("admins")));
+    connect(&hq, "corp", &ldap, &format!("--refresh 1h --admin-group {}", group("admins")));
     map(&hq, "devs", "team", "developer");
     let shop = site(Some(invite(&hq, "shop", &["--project", "team"])));
     let client = Client::new(&shop, "ada", ADA);
@@ -121,7 +121,7 @@ fn a_shop_with_a_server_of_its_own_believes_it_but_gives_no_rights_by_it() {
     assert!(run(&hq, "user show ada")["identity"]["password_kept_until"].is_null());
 
     hq.stop();
-    ldap.modify(&slapd::group("admins"), "add", "member", &person("ada"));
+    ldap.modify(&group("admins"), "add", "member", &person("ada"));
     assert!(Client::new(&shop, "ada", "second-password").may_push());
     assert_eq!(run(&shop, "user show ada")["sysadmin_flag"], false);
     ldap.set_disabled("ada", true);

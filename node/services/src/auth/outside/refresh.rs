@@ -129,6 +129,8 @@ impl Authenticator {
         let mut contacts = self.reach()?.contacts.directories();
         let contact = contacts.entry(directory.id).or_default();
         match &outcome {
+            // Without people the directory was not asked.
+            Ok(outcome) if *outcome == RefreshOutcome::default() => {}
             Ok(_) => contact.refreshed = Some(self.parts.clock.now()),
             Err(failure) => contact.failure = Some(failure.to_string()),
         }
