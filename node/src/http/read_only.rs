@@ -18,10 +18,12 @@ pub(super) const ALLOWED: &[&str] = &[
     // Reads that have a body.
     "exportBundle",
     "pingLdap",
+    "pingOIDC",
     "pingRegistry",
     "planBundle",
     "planPolicies",
     "testIdentity",
+    "testWorkloadToken",
     "verifyAudit",
     // The upkeep of this site's disk. Garbage collection deletes no untagged manifests in this mode.
     "collectGarbage",

@@ -26,6 +26,19 @@ pub const FIXED_IN_0_2: &[&str] = &[
     "ldap_url",
     "ldap_verify_cert",
     "notification_enable",
+    "oidc_admin_group",
+    "oidc_auto_onboard",
+    "oidc_client_id",
+    "oidc_endpoint",
+    "oidc_extra_redirect_parms",
+    "oidc_group_filter",
+    "oidc_groups_claim",
+    "oidc_logout",
+    "oidc_name",
+    "oidc_scope",
+    "oidc_user_claim",
+    "oidc_verify_cert",
+    "primary_auth_mode",
     "scanner_skip_update_pulltime",
     "token_expiration",
 ];
@@ -82,6 +95,21 @@ pub struct Configurations {
     pub banner_message: Option<String>,
     pub disabled_audit_log_event_types: Option<String>,
     pub webhook_allowed_networks: Option<String>,
+    pub oidc_admin_group: Option<String>,
+    /// Kept for Harbor's clients. Accounts are always created at the first log-in.
+    pub oidc_auto_onboard: Option<bool>,
+    pub oidc_client_id: Option<String>,
+    pub oidc_endpoint: Option<String>,
+    pub oidc_extra_redirect_parms: Option<String>,
+    pub oidc_group_filter: Option<String>,
+    pub oidc_groups_claim: Option<String>,
+    pub oidc_logout: Option<bool>,
+    pub oidc_name: Option<String>,
+    pub oidc_scope: Option<String>,
+    pub oidc_user_claim: Option<String>,
+    pub oidc_verify_cert: Option<bool>,
+    /// Kept at the authority that receives it, and never shown.
+    pub oidc_client_secret: Option<crate::Hidden>,
 }
 
 /// The current settings.

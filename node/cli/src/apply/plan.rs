@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
+use protocol::record::RecordKind;
 use serde_json::Value;
 
 use crate::plain::line;
@@ -32,6 +33,8 @@ pub(super) enum Kind {
     Grant,
     /// An account for a program.
     Robot,
+    /// An item of a governed kind that names a robot.
+    RobotItem(&'static KindSpec),
 }
 
 /// One governed thing by its name.
@@ -142,7 +145,10 @@ impl Kind {
             (true, _) => Self::ProjectItem(spec),
             (false, KindAccess::Administrator) => Self::RightsItem(spec),
             // Groups name their sources.
-            (false, _) if matches!(spec.record, protocol::record::RecordKind::LDAP_DIRECTORY) => Self::RightsItem(spec),
+            (false, _) if matches!(spec.record, RecordKind::LDAP_DIRECTORY | RecordKind::OIDC_PROVIDER) => {
+                Self::RightsItem(spec)
+            }
+            (false, _) if matches!(spec.record, RecordKind::WORKLOAD_TRUST) => Self::RobotItem(spec),
             (false, _) => Self::SystemItem(spec),
         }
     }
@@ -153,7 +159,9 @@ impl Kind {
             Self::Settings => "settings",
             Self::User => "user",
             Self::Group => "group",
-            Self::RightsItem(spec) | Self::SystemItem(spec) | Self::ProjectItem(spec) => spec.word(),
+            Self::RightsItem(spec) | Self::SystemItem(spec) | Self::RobotItem(spec) | Self::ProjectItem(spec) => {
+                spec.word()
+            }
             Self::Project => "project",
             Self::Member => "member",
             Self::Grant => "grant",

@@ -5,6 +5,7 @@
 //! from the book ([`DirectoryDraft`]), committed only if nothing changed meanwhile, and applied to the book before the
 //! caller gets the result: once disabling an account has succeeded, the account can't log in.
 
+mod access_keys;
 mod apart;
 mod book;
 mod confirming;
@@ -34,6 +35,7 @@ mod taken_over;
 mod upstreams;
 mod verifiers;
 mod wording;
+mod workloads;
 
 #[cfg(test)]
 mod tests;
@@ -70,7 +72,7 @@ pub use projects::{MERGE, NewProjectEntry, ProjectChange};
 pub use proxied::{Freshness, OF_PROXIES, ProxySettings, UPSTREAMS, kept_upstreams};
 pub use robots::{MAX_PERMISSIONS, NewRobotEntry, RobotChange};
 pub use security::SecurityEntries;
-pub use sources::{LDAP_GROUP, LOCAL_SOURCE, OIDC_GROUP, group_key, source_kind};
+pub use sources::{HARBOR_PROVIDER, LDAP_GROUP, LOCAL_SOURCE, OIDC_GROUP, group_key, source_kind};
 pub(crate) use stored::stored_by_id;
 pub use stored::{ItemsById, StoredItem};
 pub use taken_over::{BUILT_IN, DirectoryBeforeJoin, TakeoverReport};
@@ -277,6 +279,11 @@ impl Directory {
     /// What the node does by itself.
     pub(crate) fn own_act(&self, request: &str) -> Act {
         Act { actor: "portolan".into(), at: self.store.now(), request: request.into(), via: ActorOrigin::default() }
+    }
+
+    /// What a source does. The audit log names it as the one who changed an account; no account has a slash in its name.
+    pub(crate) fn source_act(&self, source: protocol::record::governed::SourceId) -> Act {
+        Act { actor: self.read(|book| book.source_label(source)).into(), ..self.own_act("identity") }
     }
 
     /// What a node governed, with a key for each of its projects to be made elsewhere: for what joins with what it has.

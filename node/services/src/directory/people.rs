@@ -264,6 +264,8 @@ impl DirectoryDraft<'_> {
                 "this account logs in through {source}: change the password there"
             )));
         }
+        // Whoever knew the old password could have created keys.
+        self.delete_access_keys(id)?;
         self.change_user(id, |user| {
             user.generation += 1;
             user.verifier = Some(commitment(&verifier));
@@ -287,6 +289,7 @@ impl DirectoryDraft<'_> {
         self.keep(verifier_name(&user.name, &user.is), None);
         self.forget_login_at(&user.name);
         self.forget_confirmation(&user.name);
+        self.delete_access_keys(id)?;
         self.end_memberships(Entity::User(id));
         let groups: Vec<_> = self.book.groups_naming(id).collect();
         for group in groups {

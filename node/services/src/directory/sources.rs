@@ -1,7 +1,7 @@
 //! The identity sources beside local accounts: their names, and whether they are in use. No state.
 
 use protocol::record::RecordKind;
-use protocol::record::governed::{LdapDirectory, OutsideGroupKey, SourceId};
+use protocol::record::governed::{LdapDirectory, OidcProvider, OutsideGroupKey, SourceId};
 use protocol::record::value::Value;
 
 use super::DirectoryError;
@@ -10,6 +10,9 @@ use super::dn::{is_below, normal_dn};
 
 /// What stands for local accounts where a source is named.
 pub const LOCAL_SOURCE: &str = "local";
+
+/// The name of the provider that Harbor's `oidc_*` settings stand for.
+pub const HARBOR_PROVIDER: &str = "harbor";
 
 /// Harbor's `group_type` of a directory's group.
 pub const LDAP_GROUP: u8 = 1;
@@ -51,9 +54,39 @@ impl DirectorySnapshot {
         self.items().ids(RecordKind::LDAP_DIRECTORY, None).filter_map(|id| self.ldap_directory(id))
     }
 
+    /// One provider.
+    #[must_use]
+    pub fn oidc_provider(&self, id: u32) -> Option<&OidcProvider> {
+        let Value::OidcProvider(provider) = self.items().get(RecordKind::OIDC_PROVIDER, None, id)? else { return None };
+        (provider.id == id).then_some(provider)
+    }
+
+    /// All providers, by id.
+    pub fn oidc_providers(&self) -> impl Iterator<Item = &OidcProvider> {
+        self.items().ids(RecordKind::OIDC_PROVIDER, None).filter_map(|id| self.oidc_provider(id))
+    }
+
+    /// The provider that Harbor's settings stand for.
+    #[must_use]
+    pub fn harbor_provider(&self) -> Option<&OidcProvider> {
+        self.oidc_providers().find(|provider| provider.name.eq_ignore_ascii_case(HARBOR_PROVIDER))
+    }
+
+    /// The provider that a client of Harbor means: that of its settings, or the only one.
+    fn implied_provider(&self, group: &str) -> Result<Option<SourceId>, DirectoryError> {
+        if self.harbor_provider().is_none() && self.oidc_providers().count() > 1 {
+            return Err(DirectoryError::Invalid(format!(
+                "there are several providers: create the group with a source, as in `portolan group create {group} \
+                 --source oidc/PROVIDER`"
+            )));
+        }
+        Ok(self.harbor_provider().or(self.oidc_providers().next()).map(|provider| SourceId::Oidc(provider.id)))
+    }
+
     /// All sources.
     pub fn source_ids(&self) -> impl Iterator<Item = SourceId> {
-        self.ldap_directories().map(|directory| SourceId::Ldap(directory.id))
+        let directories = self.ldap_directories().map(|directory| SourceId::Ldap(directory.id));
+        directories.chain(self.oidc_providers().map(|provider| SourceId::Oidc(provider.id)))
     }
 
     /// The name of a source, and whether it is disabled.
@@ -61,7 +94,7 @@ impl DirectorySnapshot {
     pub fn source_state(&self, source: SourceId) -> Option<(&str, bool)> {
         match source {
             SourceId::Ldap(id) => self.ldap_directory(id).map(|directory| (&*directory.name, directory.disabled)),
-            SourceId::Oidc(_) => None,
+            SourceId::Oidc(id) => self.oidc_provider(id).map(|provider| (&*provider.name, provider.disabled)),
         }
     }
 
@@ -110,6 +143,9 @@ impl DirectorySnapshot {
     /// # Errors
     /// [`DirectoryError::Invalid`] when several directories could be meant.
     pub fn implied_source(&self, group_type: u8, name: &str) -> Result<Option<SourceId>, DirectoryError> {
+        if group_type == OIDC_GROUP {
+            return self.implied_provider(name);
+        }
         if group_type != LDAP_GROUP {
             return Ok(None);
         }

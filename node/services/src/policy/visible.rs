@@ -144,6 +144,20 @@ impl<'b> VisibleDirectory<'b> {
         })
     }
 
+    /// Harbor's form of [`Self::identity`] for a person of a provider. It never has the CLI secret.
+    pub fn oidc_user(self, user: &UserEntry) -> Option<wire::people::OidcUserInfo> {
+        let outside = user.is.outside.as_ref()?;
+        let protocol::record::governed::SourceId::Oidc(provider) = outside.source else { return None };
+        Some(wire::people::OidcUserInfo {
+            id: user.is.id.into(),
+            user_id: user.is.id.into(),
+            subiss: format!("{}{}", outside.subject, self.book.oidc_provider(provider)?.issuer),
+            secret: String::new(),
+            creation_time: wire::time(user.is.created),
+            update_time: wire::time(user.is.updated),
+        })
+    }
+
     /// The names of those whom a source puts in a group.
     pub fn outside_member_names(self, _: &SystemPermit, group: &GroupEntry) -> Vec<String> {
         let Some(of) = group.is.outside else { return Vec::new() };

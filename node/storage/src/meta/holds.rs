@@ -84,6 +84,9 @@ impl Act {
             Credential::Password
             | Credential::Directory
             | Credential::KeptPassword
+            | Credential::AccessKey
+            | Credential::Workload
+            | Credential::Provider
             | Credential::RobotSecret
             | Credential::Token
             | Credential::Session => self.via.address.is_some(),

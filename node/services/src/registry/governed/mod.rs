@@ -49,6 +49,7 @@ mod gate;
 mod immutable_rule;
 mod label;
 mod ldap_directory;
+mod oidc_provider;
 mod placement_policy;
 mod quota;
 mod replication_request;
@@ -59,6 +60,7 @@ mod scanner;
 mod trust_entry;
 mod upstream;
 mod webhook;
+mod workload_trust;
 
 kinds! {
     quota::QuotaKind,
@@ -73,6 +75,8 @@ kinds! {
     retention_rule::RetentionRuleKind,
     immutable_rule::ImmutableRuleKind,
     scanner::ScannerKind,
+    oidc_provider::OidcProviderKind,
+    workload_trust::WorkloadTrustKind,
     replication_rule::ReplicationRuleKind,
     ldap_directory::LdapDirectoryKind,
 }
@@ -83,6 +87,7 @@ pub use scanner::ScannerChange;
 pub use upstream::UpstreamLogin;
 pub use webhook::WebhookChange;
 pub(super) use webhook::WebhookSecrets;
+pub(super) use workload_trust::MAX_KEY_SET;
 
 /// Does something for each kind, with its types.
 pub trait KindVisitor {
@@ -203,6 +208,9 @@ pub trait GovernedResource: Sized + 'static {
         ready(Ok(()))
     }
 
+    /// Deletes what belongs to an item, in the same transaction.
+    fn with_delete(_draft: &mut DirectoryDraft<'_>, _item: &Self::Item) {}
+
     /// Runs after this node has created, updated or deleted an item.
     fn after_change(_registry: &Registry, _id: u32) {}
 }
@@ -251,7 +259,7 @@ pub struct SecretRules<K: GovernedResource> {
 }
 
 impl<K: GovernedResource> SecretRules<K> {
-    fn slot(&self, item: &K::Item) -> SecretSlot {
+    pub(in crate::registry) fn slot(&self, item: &K::Item) -> SecretSlot {
         let name = format!("{}.{}", (self.created)(item).0, item.id());
         SecretSlot::new(self.purpose, &name).bound_to((self.bound_to)(item))
     }

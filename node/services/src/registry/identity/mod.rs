@@ -4,7 +4,7 @@
 pub(super) mod harbor_settings;
 mod linking;
 mod lookup;
-mod test;
+pub(super) mod test;
 
 use std::time::Duration;
 
@@ -80,6 +80,9 @@ impl Registry {
                     (Some(_), None) if contact.tried.is_some() => (false, "answers".into()),
                     (Some(_), None) => (false, "not asked yet".into()),
                 };
+            }
+            if let (SourceId::Oidc(id), false) = (source, shown.disabled) {
+                (shown.has_problem, shown.state) = self.provider_state(id).await;
             }
             sources.push(shown);
         }

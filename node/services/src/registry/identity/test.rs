@@ -130,7 +130,7 @@ impl TestPlan {
 }
 
 /// A group of a source, with the group that is mapped to it and the roles of that one.
-pub(super) fn mapping(
+pub(in crate::registry) fn mapping(
     book: &DirectorySnapshot,
     source: SourceId,
     name: &str,
@@ -173,7 +173,7 @@ impl Registry {
                     let directory = self.directory_of(source).ok_or(DirectoryError::Absent("directory"))?;
                     Box::pin(self.test_directory(auth, &directory, login.clone(), password.clone())).await
                 }
-                SourceId::Oidc(_) => return Err(DirectoryError::Absent("directory")),
+                SourceId::Oidc(id) => Box::pin(self.test_provider(id, login.as_deref())).await?,
             };
             // A log-in stops at the first directory that knows the name.
             if last.steps.iter().any(|step| step.step == "find" && step.passed) {
