@@ -16,7 +16,7 @@ use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::Resource as R;
 use crate::policy::Verb::{Create, List, Update};
-use crate::registry::identity::IdentityError;
+use crate::registry::identity::SourceRequestError;
 
 pub(super) const ROUTES: &[Route] = routes! { |ask|
     "listIdentitySources" => Box::pin(sources(ask)).await,
@@ -48,11 +48,11 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .with(&[Param::text("groupname", Names::Nothing), Param::text("groupdn", Names::Nothing)]).gives(of::<Vec<UserGroup>>);
 };
 
-impl From<IdentityError> for Error {
-    fn from(error: IdentityError) -> Self {
+impl From<SourceRequestError> for Error {
+    fn from(error: SourceRequestError) -> Self {
         match error {
-            IdentityError::Unavailable(why) => Self::unavailable(10, why),
-            IdentityError::Directory(error) => error.into(),
+            SourceRequestError::Unavailable(why) => Self::unavailable(10, why),
+            SourceRequestError::Directory(error) => error.into(),
         }
     }
 }

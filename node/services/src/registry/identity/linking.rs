@@ -6,7 +6,7 @@ use protocol::record::governed::SourceId;
 use wire::identity::{GroupLinkReq, UserLinkReq};
 use wire::people::UserGroupReq;
 
-use super::IdentityError;
+use super::SourceRequestError;
 use super::lookup::ask;
 use crate::auth::{Authenticator, ClientSecret, check_rules};
 use crate::directory::{AccountLink, DirectoryError, LDAP_GROUP};
@@ -84,14 +84,14 @@ impl Registry {
     /// Maps a group to a group of a source, or makes it local.
     ///
     /// # Errors
-    /// [`IdentityError`].
+    /// [`SourceRequestError`].
     pub async fn link_group(
         &self,
         permit: &AdminPermit,
         auth: &Authenticator,
         (id, wanted): (u32, &GroupLinkReq),
         request: &Arc<str>,
-    ) -> Result<(), IdentityError> {
+    ) -> Result<(), SourceRequestError> {
         if !self.directory.may_govern() {
             return Err(DirectoryError::NotHere.into());
         }
@@ -118,14 +118,14 @@ impl Registry {
     /// Creates a group, of a source if the request names or implies one. Returns its id.
     ///
     /// # Errors
-    /// [`IdentityError`].
+    /// [`SourceRequestError`].
     pub async fn create_any_group(
         &self,
         permit: &SystemPermit,
         auth: &Authenticator,
         wanted: &UserGroupReq,
         request: &Arc<str>,
-    ) -> Result<u32, IdentityError> {
+    ) -> Result<u32, SourceRequestError> {
         if !self.directory.may_govern() {
             return Err(DirectoryError::NotHere.into());
         }
@@ -156,14 +156,14 @@ impl Registry {
         auth: &Authenticator,
         source: SourceId,
         name: &str,
-    ) -> Result<String, IdentityError> {
+    ) -> Result<String, SourceRequestError> {
         let is_short = !name.is_empty() && !name.contains('=');
         let Some(directory) = self.directory_of(source).filter(|_| is_short) else { return Ok(name.to_owned()) };
         let short = name.to_owned();
         let found =
             ask(auth, &directory, |mut session| async move { session.groups_called(&short, true, 2).await }).await;
         let found = found.map_err(|why| {
-            IdentityError::Unavailable(format!(
+            SourceRequestError::Unavailable(format!(
                 "the group {name} can't be looked up, so give its distinguished name: {why}"
             ))
         })?;

@@ -6,7 +6,7 @@ use protocol::record::governed::{LdapDirectory, SourceId};
 use wire::identity::{LdapFailedImportUser, LdapUser};
 use wire::people::UserGroup;
 
-use super::{IdentityError, lacks_password};
+use super::{SourceRequestError, lacks_password};
 use crate::auth::ldap::{GroupParents, LdapFailure, LdapGroup, LdapSession};
 use crate::auth::outside::refusal_words;
 use crate::auth::{Actor, Authenticator};
@@ -47,13 +47,13 @@ impl Registry {
     /// People of all directories whose log-in names contain a text.
     ///
     /// # Errors
-    /// [`IdentityError`].
+    /// [`SourceRequestError`].
     pub async fn search_directory_people(
         &self,
         _permit: &SystemPermit,
         auth: &Authenticator,
         part: &str,
-    ) -> Result<Vec<LdapUser>, IdentityError> {
+    ) -> Result<Vec<LdapUser>, SourceRequestError> {
         let (directories, mut users) = (self.some_directories()?, Vec::new());
         for directory in &directories {
             let part = part.to_owned();
@@ -71,13 +71,13 @@ impl Registry {
     /// The group with a distinguished name, or else those whose short names contain a text.
     ///
     /// # Errors
-    /// [`IdentityError`].
+    /// [`SourceRequestError`].
     pub async fn search_directory_groups(
         &self,
         _permit: &SystemPermit,
         auth: &Authenticator,
         (part, dn): (&str, &str),
-    ) -> Result<Vec<UserGroup>, IdentityError> {
+    ) -> Result<Vec<UserGroup>, SourceRequestError> {
         if !dn.is_empty() && normal_dn(dn).is_none() {
             return Err(DirectoryError::Invalid(format!("{dn:?} is no distinguished name")).into());
         }
@@ -126,14 +126,14 @@ impl Registry {
         let (mut failed, mut away) = (Vec::new(), None);
         for name in names {
             let outcome = match away.clone() {
-                Some(why) => Err(IdentityError::Unavailable(why)),
+                Some(why) => Err(SourceRequestError::Unavailable(why)),
                 None => self.import_person(permit.actor(), auth, name, request).await,
             };
             let error = match outcome {
                 Ok(Some(_)) => continue,
                 Ok(None) => "no directory has a person of this name".to_owned(),
-                Err(IdentityError::Unavailable(why)) => away.insert(why).clone(),
-                Err(IdentityError::Directory(error)) => error.to_string(),
+                Err(SourceRequestError::Unavailable(why)) => away.insert(why).clone(),
+                Err(SourceRequestError::Directory(error)) => error.to_string(),
             };
             failed.push(LdapFailedImportUser { uid: name.clone(), error });
         }
@@ -156,7 +156,7 @@ impl Registry {
         auth: &Authenticator,
         typed: &str,
         request: &Arc<str>,
-    ) -> Result<Option<String>, IdentityError> {
+    ) -> Result<Option<String>, SourceRequestError> {
         let (directories, login) = self.directories_for(typed);
         for directory in directories {
             let login = login.to_owned();
@@ -178,14 +178,14 @@ impl Registry {
     /// Gives a new member of a project an account or a group first, if only a directory knows them so far.
     ///
     /// # Errors
-    /// [`IdentityError`].
+    /// [`SourceRequestError`].
     pub async fn onboard_member(
         &self,
         permit: &ProjectPermit,
         auth: &Authenticator,
         who: MemberSelector,
         request: &Arc<str>,
-    ) -> Result<MemberSelector, IdentityError> {
+    ) -> Result<MemberSelector, SourceRequestError> {
         if !self.directory.may_govern() || self.directory.read(|book| who.find(book).is_ok()) {
             return Ok(who);
         }

@@ -20,7 +20,7 @@ use crate::policy::AdminPermit;
 
 /// Why a request about a source was not carried out.
 #[derive(Debug, thiserror::Error)]
-pub enum IdentityError {
+pub enum SourceRequestError {
     /// The source gave no usable answer.
     #[error("{0}")]
     Unavailable(String),
@@ -29,7 +29,7 @@ pub enum IdentityError {
     Directory(#[from] DirectoryError),
 }
 
-impl From<LdapFailure> for IdentityError {
+impl From<LdapFailure> for SourceRequestError {
     fn from(failure: LdapFailure) -> Self {
         Self::Unavailable(failure.0)
     }
@@ -97,13 +97,13 @@ impl Registry {
     /// Reads all people of a directory now.
     ///
     /// # Errors
-    /// [`IdentityError`].
+    /// [`SourceRequestError`].
     pub async fn refresh_directory(
         &self,
         _permit: &AdminPermit,
         auth: &Authenticator,
         id: u32,
-    ) -> Result<DirectoryRefreshResp, IdentityError> {
+    ) -> Result<DirectoryRefreshResp, SourceRequestError> {
         let directory = self.directory_of(SourceId::Ldap(id)).ok_or(DirectoryError::Absent("directory"))?;
         if !self.directory.may_govern() {
             return Err(DirectoryError::NotHere.into());
@@ -115,7 +115,9 @@ impl Registry {
             Ok(RefreshOutcome { read, changed, refused, failed }) => {
                 Ok(DirectoryRefreshResp { read, changed, refused, failed })
             }
-            Err(LoginFailure::Refused(why) | LoginFailure::Unavailable(why)) => Err(IdentityError::Unavailable(why)),
+            Err(LoginFailure::Refused(why) | LoginFailure::Unavailable(why)) => {
+                Err(SourceRequestError::Unavailable(why))
+            }
         }
     }
 }
