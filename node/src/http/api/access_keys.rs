@@ -15,11 +15,11 @@ use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::{AccessDenial, KeyPermit};
 
-// A key names projects, but the handlers leave out those that a forwarding site does not hold.
+// A key names projects, but the handlers leave out those that a forwarding site does not hold. Keys are read locally.
 pub(super) const ROUTES: &[Route] = routes! { |ask|
     "listAccessKeys" => list(ask),
         get("/mesh/users/{user_id}/keys", "user", Handler, "The access keys of an account: the caller's own, or any for an administrator.")
-            .gives(of::<Vec<AccessKeyInfo>>).of_all_sites();
+            .gives(of::<Vec<AccessKeyInfo>>);
     "createAccessKey" => Box::pin(create(ask)).await,
         post("/mesh/users/{user_id}/keys", "user", Handler, "Creates an access key for the caller's own account; its secret is shown this once. A key can't create keys.")
             .takes(of::<AccessKeyReq>, NO_PROJECT).gives(of::<AccessKeyCreated>).creates().of_all_sites();
