@@ -198,3 +198,16 @@ fn filters_narrow_people_and_groups_and_referrals_lead_to_listed_servers_only() 
     assert_eq!(run(&node, "user show nils")["identity"]["refused"], "gone");
     assert_eq!(logs_in(&node, "ada", ADA), "ada");
 }
+
+#[test]
+fn groups_are_found_under_each_name_of_a_person_and_a_spelling_without_effect_is_reported() {
+    let Some(ldap) = directory() else { return };
+    ldap.modify(&person("ada"), "add", "uid", "lovelace");
+    ldap.change(&format!("dn: {}\nobjectClass: posixGroup\ngidNumber: 7\nmemberUid: lovelace\n", group("unix")));
+    let node = node();
+    connect(&node, "corp", &ldap, "");
+    assert!(run(&node, "identity test ada").to_string().contains(&group("unix")));
+    run(&node, &format!("identity directory edit corp --admin-group commonName=devs,ou=groups,{SUFFIX}"));
+    let (_, text) = refused(&node, "identity test corp");
+    assert!(text.contains(&format!("as the directory does: {}", group("devs"))), "{text}");
+}

@@ -127,3 +127,32 @@ fn a_shop_with_a_server_of_its_own_believes_it_but_gives_no_rights_by_it() {
     ldap.set_disabled("ada", true);
     assert_eq!(account(&shop, "ada", "second-password"), None);
 }
+
+#[test]
+fn a_second_entry_of_a_name_is_no_outage() {
+    let Some(ldap) = directory() else { return };
+    let node = node();
+    connect(&node, "corp", &ldap, "--refresh 1h");
+    assert_eq!(logs_in(&node, "ada", ADA), "ada");
+    ldap.change(&format!("dn: cn=twin,{}\nobjectClass: inetOrgPerson\nsn: twin\nuid: ada\n", slapd::PEOPLE));
+    until("the kept password not to count", || account(&node, "ada", ADA).is_none());
+}
+
+#[test]
+fn a_person_who_left_is_logged_out_while_groups_cannot_be_read() {
+    let Some(ldap) = directory() else { return };
+    let node = node();
+    connect(&node, "corp", &ldap, "--refresh 1h --id-attribute uid");
+    let stays = Client::new(&node, "ada", ADA);
+    // People are read in the order of their ids, so three fail before the last.
+    for name in ["bob", "cy", "zed"] {
+        ldap.add_person(name, "their-password");
+        logs_in(&node, name, "their-password");
+    }
+    let leaves = Client::new(&node, "zed", "their-password");
+    run(&node, &format!("identity directory edit corp --group-base-dn ou=nowhere,{}", slapd::SUFFIX));
+    ldap.set_disabled("zed", true);
+    assert!(refused(&node, "identity refresh corp").1.contains("ou=nowhere"));
+    until("the disabled person to be logged out", || !leaves.is_logged_in());
+    assert!(stays.is_logged_in());
+}

@@ -53,10 +53,12 @@ pub struct LdapAccess {
     pub transport: LdapTransport,
 }
 
-/// A connection that is bound as the search account.
+/// A connection that searches as the search account.
 pub(super) struct LdapConnection {
     pub(super) server: LdapServer,
     ldap: Ldap,
+    /// Whether the next search has to bind as the search account first.
+    must_rebind: bool,
     /// Dropping it closes the socket.
     _open: oneshot::Sender<()>,
 }
@@ -128,7 +130,7 @@ impl LdapAccess {
             }
         };
         self.transport.tasks.spawn("connection to a directory", Box::pin(serving));
-        let mut connection = LdapConnection { server, ldap, _open: open };
+        let mut connection = LdapConnection { server, ldap, must_rebind: false, _open: open };
         if !self.directory.bind_dn.is_empty() {
             connection.bind_searcher(self).await?;
         }
@@ -165,13 +167,16 @@ impl LdapConnection {
         dn: &str,
         password: &str,
     ) -> Result<LdapResult, LdapFailure> {
+        // A failed bind leaves the connection anonymous (RFC 4511, 4.2.1).
+        self.must_rebind = true;
         access.within(&self.server, Box::pin(self.ldap.simple_bind(dn, password))).await
     }
 
     /// Binds as the search account, or anonymously if there is none.
-    pub(super) async fn bind_searcher(&mut self, access: &LdapAccess) -> Result<(), LdapFailure> {
+    async fn bind_searcher(&mut self, access: &LdapAccess) -> Result<(), LdapFailure> {
         let dn = &access.directory.bind_dn;
         let result = self.bind(access, dn, access.password.reveal()).await?;
+        self.must_rebind = result.rc != SUCCESS;
         let (server, said) = (&self.server, in_words(&result));
         match result.rc {
             SUCCESS => Ok(()),
@@ -191,6 +196,9 @@ impl LdapConnection {
         attributes: &[&str],
         most: i32,
     ) -> Result<SearchResult, LdapFailure> {
+        if self.must_rebind {
+            Box::pin(self.bind_searcher(access)).await?;
+        }
         let scope = match scope {
             LdapScope::Subtree => Scope::Subtree,
             LdapScope::One => Scope::OneLevel,

@@ -93,7 +93,10 @@ impl LdapSession {
         let other = if self.is_active_directory() {
             primary_group(entry).map(|sid| format!("(objectSid={})", escaped_bytes(&sid)))
         } else {
-            entry.text("uid").map(|uid| format!("(&(objectClass=posixGroup)(memberUid={}))", ldap_escape(uid)))
+            let names: Vec<String> =
+                entry.texts("uid").take(IN_ONE_FILTER).map(|uid| ldap_escape(uid).into_owned()).collect();
+            let any = names.join(")(memberUid=");
+            (!names.is_empty()).then(|| format!("(&(objectClass=posixGroup)(|(memberUid={any})))"))
         };
         let condition = format!("(|{}{})", self.has_member(&entry.dn), other.unwrap_or_default());
         let mut groups = self.groups_where(&condition).await?;
@@ -137,7 +140,13 @@ impl LdapSession {
             return Ok(None);
         }
         let filter = format!("(&(objectClass=*){})", enclosed(&self.directory().group_filter));
-        Ok(self.search_groups(Some(dn), &filter, 1).await?.pop())
+        let Some(group) = self.search_groups(Some(dn), &filter, 1).await?.pop() else { return Ok(None) };
+        // A server understands more spellings than mappings do, and a mapping in such a one has no members.
+        if normal_dn(&group.dn) != normal_dn(dn) {
+            self.note(format!("write {dn} as the directory does: {}", group.dn));
+            return Ok(None);
+        }
+        Ok(Some(group))
     }
 
     /// At most so many groups whose short names contain a text, or are that text.

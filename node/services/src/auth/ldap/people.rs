@@ -113,11 +113,22 @@ impl LdapSession {
     /// # Errors
     /// [`LdapFailure`], also when several have the name.
     pub async fn person_called(&mut self, login: &str) -> Result<Option<LdapPerson>, LdapFailure> {
+        self.answer_to_name(login).await?
+    }
+
+    /// As [`Self::person_called`]. The inner error is an answer that nobody can log in with, such as several people.
+    ///
+    /// # Errors
+    /// [`LdapFailure`] when there is no answer.
+    pub async fn answer_to_name(
+        &mut self,
+        login: &str,
+    ) -> Result<Result<Option<LdapPerson>, LdapFailure>, LdapFailure> {
         let attribute = name_attribute(self).to_owned();
         let mut found = self.people(&format!("({attribute}={})", ldap_escape(login)), 2).await?;
         // A server also ignores spaces and some accents. Each such spelling would have a limit on guesses of its own.
         found.retain(|entry| entry.texts(&attribute).any(|name| name.to_lowercase() == login.to_lowercase()));
-        self.only(found, login)
+        Ok(self.only(found, login))
     }
 
     /// The person with this stable id, whose name was `login` so far.
@@ -198,7 +209,8 @@ impl LdapSession {
         let access = Arc::clone(&self.access);
         let connection = self.connection(person.entry.connection)?;
         let result = connection.bind(&access, person.dn(), password.reveal()).await?;
-        let verdict = match (result.rc, person.refused) {
+        // Nothing more is asked here: a server that stalls now must not turn a refusal into no answer.
+        Ok(match (result.rc, person.refused) {
             (SUCCESS, _) => PasswordVerdict::Right,
             (INVALID_CREDENTIALS, None) => verdict_of(&result.text),
             // A server that is busy, or wants more encryption, says nothing about the password.
@@ -207,12 +219,7 @@ impl LdapSession {
             }
             (_, Some(why)) => PasswordVerdict::Refused(why),
             (_, None) => PasswordVerdict::Wrong(in_words(&result)),
-        };
-        match connection.bind_searcher(&access).await {
-            // A refusal stands, whatever happens afterwards.
-            Err(failure) if verdict == PasswordVerdict::Right => Err(failure),
-            Ok(()) | Err(_) => Ok(verdict),
-        }
+        })
     }
 }
 

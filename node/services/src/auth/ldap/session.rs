@@ -60,8 +60,12 @@ impl LdapSession {
         let access = Arc::new(access);
         let mut first = access.connect(&servers).await?;
         let attribute = "supportedCapabilities";
-        let SearchResult(root, _) =
+        let SearchResult(root, result) =
             first.search(&access, ("", LdapScope::Base), "(objectClass=*)", &[attribute], 1).await?;
+        // A server may hide this entry. But a busy Active Directory, taken for another kind, would seem to have nobody.
+        if matches!(result.rc, 3 | 51 | 52 | 80) {
+            return Err(LdapFailure(format!("{} can't be searched: {}", first.server, in_words(&result))));
+        }
         let mut root = root.into_iter().map(|found| LdapEntry::read(found, 0));
         let is_active_directory = root.any(|root| root.texts(attribute).any(|oid| oid == ACTIVE_DIRECTORY));
         let server = first.server.clone();

@@ -25,6 +25,8 @@ const AWAY: Duration = Duration::from_secs(60);
 enum DirectoryAnswer {
     /// Nobody has the name.
     Unknown,
+    /// Several have the name, or its entry lacks an id; with the reason.
+    Unusable(String),
     Accepted(OutsidePerson),
     /// The password of the person with this id is wrong.
     Wrong(String, String),
@@ -33,7 +35,11 @@ enum DirectoryAnswer {
 }
 
 async fn ask(mut session: LdapSession, login: String, password: ClientSecret) -> Result<DirectoryAnswer, LdapFailure> {
-    let Some(person) = session.person_called(&login).await? else { return Ok(DirectoryAnswer::Unknown) };
+    let person = match session.answer_to_name(&login).await? {
+        Ok(Some(person)) => person,
+        Ok(None) => return Ok(DirectoryAnswer::Unknown),
+        Err(LdapFailure(why)) => return Ok(DirectoryAnswer::Unusable(why)),
+    };
     Ok(match session.check_password(&person, &password).await? {
         PasswordVerdict::Right => {
             let groups = session.groups_of(&person, &mut GroupParents::default()).await?;
@@ -214,6 +220,7 @@ impl Authenticator {
             DirectoryAnswer::Refused(subject, why) => {
                 (format!("the account {}", refusal_words(why)), self.refuse_person(source, &subject, why).await)
             }
+            DirectoryAnswer::Unusable(why) => (why, Ok(())),
             DirectoryAnswer::Unknown => {
                 // Whoever had the name has left or was renamed, which their id tells.
                 let had: Vec<_> =

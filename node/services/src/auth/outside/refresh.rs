@@ -18,7 +18,7 @@ const TICK: Duration = Duration::from_secs(1);
 const PERIOD: Duration = Duration::from_secs(300);
 /// The longest wait after a refresh that failed.
 const RETRY: Duration = Duration::from_secs(30);
-/// A refresh gives up after so many people in a row could not be read.
+/// A refresh has failed when so many people in a row could not be read.
 const FAILURES_IN_A_ROW: usize = 3;
 
 /// What a refresh found.
@@ -64,7 +64,7 @@ async fn read_all(
     // A search account that has lost its rights finds nobody, which must not look as if everybody had left.
     let base = session.directory().base_dn.clone();
     session.check_base(&base).await?;
-    let (mut parents, mut failed, mut in_a_row) = (GroupParents::default(), 0, 0);
+    let (mut parents, mut failed, mut in_a_row, mut lasting) = (GroupParents::default(), 0, 0, None);
     for user in people {
         let Some(outside) = &user.is.outside else { continue };
         match read(&mut session, outside, &mut parents).await {
@@ -72,14 +72,18 @@ async fn read_all(
                 in_a_row = 0;
                 drop(found.send((user, standing)).await);
             }
-            Err(failure) if in_a_row + 1 == FAILURES_IN_A_ROW => return Err(failure),
+            Err(failure) if in_a_row + 1 == FAILURES_IN_A_ROW => {
+                // While people can be read, those who have left must be found, even if no group can be.
+                session.check_base(&base).await?;
+                lasting = Some(failure);
+            }
             Err(failure) => {
                 tracing::warn!(user = %user.name, why = %failure, "a person could not be read from their directory");
                 (failed, in_a_row) = (failed + 1, in_a_row + 1);
             }
         }
     }
-    Ok(failed)
+    lasting.map_or(Ok(failed), Err)
 }
 
 impl Authenticator {
