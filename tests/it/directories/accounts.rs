@@ -91,3 +91,23 @@ fn accounts_and_groups_move_between_sources_with_their_roles() {
     assert!(Client::new(&node, "ann", password).may_push() && account(&node, "ann", ADA).is_none());
     assert_eq!(refused(&node, "why denied vault/app --as ann").0, 4, "the source's groups stay behind");
 }
+
+#[test]
+fn who_has_a_project_learns_nothing_of_other_entries_or_of_the_servers() {
+    let Some(mut ldap) = directory() else { return };
+    ldap.add_person("bob", "bob-password");
+    let node = node();
+    enrol(&node.admin(), "ann");
+    run(&node, "project create team");
+    appoint(&node.admin(), "team", "ann", 1);
+    connect(&node, "corp", &ldap, "");
+    let ann = node.web().signed_in("ann", PILOT);
+    let add = |dn: String| {
+        let member = serde_json::json!({ "role_id": 2, "member_group": { "ldap_group_dn": dn, "group_type": 1 } });
+        ann.post_json("/api/v2.0/projects/team/members", &member)
+    };
+    add(person("bob")).expect(404);
+    add(group("devs")).expect(201);
+    ldap.stop();
+    assert!(!add(group("staff")).expect(503).text().contains("127.0.0.1"));
+}

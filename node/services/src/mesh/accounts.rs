@@ -80,7 +80,7 @@ impl Site {
     }
 
     /// Whether a person's access keys work here. As for passwords, but without the search for a role, which each request
-    /// would pay for: without one, a key gives nothing here.
+    /// would pay for: without one, a key reaches no private project here.
     #[must_use]
     pub fn takes_keys_of(&self, book: &DirectorySnapshot, user: &crate::directory::UserEntry) -> bool {
         let is_named = |sites| {

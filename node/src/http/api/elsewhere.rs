@@ -109,7 +109,8 @@ pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving
 /// Keeps passwords and the names of other projects from a site that is not an authority. It would refuse these requests too,
 /// but only after reading them.
 fn may_reach(call: &Call, matched: &Matched, site: &NodeKey) -> Result<(), Error> {
-    if super::ask::changes(call.method()) && matches!(matched.route.tag, "user" | "robot") {
+    let is_of_account = matches!(matched.route.tag, "user" | "robot") || matched.route.operation == "linkUser";
+    if super::ask::changes(call.method()) && is_of_account {
         return Err(error::denied("only an authority changes accounts: repeat the request without naming a site"));
     }
     let Some(key) = matched.project(call.headers())? else { return Ok(()) };

@@ -12,7 +12,7 @@ use crate::auth::outside::refusal_words;
 use crate::auth::{Actor, Authenticator};
 use crate::directory::dn::normal_dn;
 use crate::directory::{DirectoryError, LDAP_GROUP, group_key};
-use crate::policy::{ProjectPermit, SystemPermit};
+use crate::policy::{ProjectPermit, SystemPermit, rights};
 use crate::registry::{MemberSelector, Registry};
 
 /// The most people or groups that one search of one directory returns.
@@ -189,6 +189,25 @@ impl Registry {
         if !self.directory.may_govern() || self.directory.read(|book| who.find(book).is_ok()) {
             return Ok(who);
         }
+        let is_administrator = self.directory.read(|book| rights::is_administrator(book, permit.holder()));
+        match Box::pin(self.import_member(permit, auth, who, request)).await {
+            // The reason names the directory's servers and accounts, and anybody can have a project.
+            Err(IdentityError::Unavailable(why)) if !is_administrator => {
+                tracing::info!(why, "a new member can't be looked up in a directory");
+                let told = "this name is not known here, and a directory that may know it can't be asked now";
+                Err(IdentityError::Unavailable(told.into()))
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn import_member(
+        &self,
+        permit: &ProjectPermit,
+        auth: &Authenticator,
+        who: MemberSelector,
+        request: &Arc<str>,
+    ) -> Result<MemberSelector, IdentityError> {
         if let MemberSelector::UserNamed(name) = &who {
             let name = self.import_person(permit.actor(), auth, name, request).await?;
             return Ok(name.map_or(who, MemberSelector::UserNamed));
@@ -197,8 +216,13 @@ impl Registry {
         let Some(source) = self.directory.read(|book| book.implied_source(LDAP_GROUP, dn))? else { return Ok(who) };
         let Some(directory) = self.directory_of(source).filter(|directory| !directory.disabled) else { return Ok(who) };
         let wanted = dn.clone();
-        let found = ask(auth, &directory, |mut session| async move { session.group_at(&wanted).await }).await?;
-        let Some(group) = found else { return Ok(who) };
+        let found = ask(auth, &directory, |mut session| async move {
+            let Some(entry) = session.group_at(&wanted).await? else { return Ok(None) };
+            // Any entry has a distinguished name. One that is no group must not show its name to the project's members.
+            let groups = session.groups_called(&entry.name, true, MAX_FOUND).await?;
+            Ok(groups.into_iter().find(|group| group.dn == entry.dn))
+        });
+        let Some(group) = found.await? else { return Ok(who) };
         let act = self.act(permit.actor(), request);
         let create = self.directory.change(&act, |draft| {
             let names = [group.name.clone(), format!("{}@{}", group.name, directory.name)];
