@@ -40,6 +40,8 @@ DESCRIPTION = pathlib.Path(__file__).resolve().parent.parent / "harbor-api-part-
 MET = collections.Counter()
 # Where the administrator, who has the first id, and what the next requests need, might be deleted or shut out.
 FIRST_ID = {"deleteUser", "deleteUserGroup", "DeleteRobot", "setUserSysAdmin", "updateUserPassword", "updateUserProfile"}
+# Where the node connects to an address in the body. It gets its own, because a made-up one could be somebody's.
+ADDRESSES = {"pingLdap": {"ldap_url": f"ldaps://{urllib.parse.urlsplit(URL).netloc}"}, "pingOIDC": {"url": URL}}
 
 
 # What is there: with these the plain request of every reading operation has to succeed, so that a server without the
@@ -59,8 +61,8 @@ QUERIES = {
     "searchUserGroups": {"groupname": "crew"},
     "ListLabels": {"scope": "g"},
 }
-# Refused to everyone, only there when somebody set it up, and in need of a webhook's id.
-NEVER_PLAIN = {"getInternalconfig", "getCert", "ListWebhookJobs"}
+# Refused to everyone, only there when somebody set it up, and in need of a webhook's id or of a directory.
+NEVER_PLAIN = {"getInternalconfig", "getCert", "ListWebhookJobs", "searchLdapUser", "searchLdapGroup"}
 
 
 def plain(operation, name):
@@ -124,6 +126,10 @@ def ask(operation, name, mode):
     def one(case):
         if name in FIRST_ID and any(is_first(value) for value in (case.path_parameters or {}).values()):
             return
+        if name in ADDRESSES:
+            if not isinstance(case.body, dict):
+                return
+            case.body = {**case.body, **ADDRESSES[name]}
         answer = case.call(base_url=f"{URL}/api/v2.0", session=session, auth=AUTH, timeout=20)
         try:
             check(case, answer, name)
