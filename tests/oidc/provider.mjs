@@ -7,10 +7,13 @@
 //   skew      seconds by which its clock is ahead
 //   away      every request loses its connection
 //   id_token  claims that replace those of ID tokens
+//   described members that replace those of its description
+//   dialect   keycloak: the device flow needs PKCE. entra: grants are redeemed without the secret
+//   refusal   the error with which it answers refresh tokens
 // The client is portolan, with the secret below. Every password is right.
 // POST /mint signs any claims with the present key, as a CI system or a cluster does.
 
-import { generateKeyPairSync, sign } from 'node:crypto';
+import { createHash, generateKeyPairSync, sign } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:https';
 import { json } from 'node:stream/consumers';
@@ -84,6 +87,25 @@ function start(number) {
     cookies: { keys: ['of the tests'] },
     findAccount: async (_, sub) =>
       state.people[sub] ? { accountId: sub, claims: async () => ({ sub, ...state.people[sub] }) } : undefined,
+  });
+  let challenge;
+  provider.use(async (context, next) => {
+    const refuse = (error, error_description) => Object.assign(context, { status: 400, body: { error, error_description } });
+    if (state.dialect === 'entra' && context.path === '/token') {
+      if (context.headers.authorization) return refuse('invalid_client', 'AADSTS700025: Client is public');
+      context.headers.authorization = `Basic ${btoa(`portolan:${encodeURIComponent('the s3cret+/=')}`)}`;
+    }
+    await next();
+    const form = context.oidc?.body ?? {};
+    if (context.path === '/.well-known/openid-configuration') Object.assign(context.body, state.described);
+    if (state.refusal && form.refresh_token) refuse(state.refusal);
+    if (state.dialect !== 'keycloak') return;
+    if (context.path === '/device/auth') {
+      challenge = form.code_challenge;
+      if (!challenge) refuse('invalid_request', 'Missing parameter: code_challenge_method');
+    }
+    const proof = createHash('sha256').update(form.code_verifier ?? '');
+    if (form.device_code && proof.digest('base64url') !== challenge) refuse('invalid_grant', 'PKCE verification failed');
   });
   provider.use(async (context, next) => {
     await next();

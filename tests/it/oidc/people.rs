@@ -190,6 +190,21 @@ pub(super) fn log_in_by_device(node: &TestNode, browser: &mut Browser) -> impl F
 }
 
 #[test]
+fn the_device_flow_and_refusals_work_as_keycloak_and_entra_id_have_them() {
+    if !has_provider() {
+        return;
+    }
+    let (node, mut provider, _) = start();
+    provider.set("dialect", json!("keycloak"));
+    let ada = log_in_by_device(&node, &mut Browser::new(&provider.root(), "u1", "any"));
+    let key = ada("key create laptop").expect_success().stdout();
+    assert!(pulls(&node, "ada", key.trim()));
+    provider.set("dialect", json!("entra"));
+    provider.set("refusal", json!("interaction_required"));
+    wait::until("the refusal", SOON, || token(&node, ("ada", key.trim()), "team/app").is_none().then_some(()));
+}
+
+#[test]
 fn the_command_line_logs_in_by_a_code_and_its_log_out_deletes_the_key() {
     if !has_provider() {
         return;

@@ -54,7 +54,8 @@ fn a_token_logs_in_as_its_robot_only_with_the_issuers_key_our_audience_and_the_e
     refused(other.clone(), "\"till2\", not \"till\"");
     refused(format!("{}.{}", pod.rsplit_once('.').unwrap().0, other.rsplit_once('.').unwrap().1), "signature");
 
-    // A CI system, whose keys the node fetches. The file also creates the robot.
+    // A CI system, whose keys the node fetches. It describes itself as Amazon EKS does. The file also creates the robot.
+    issuer.set("described", json!({ "authorization_endpoint": "urn:kubernetes:programmatic_authorization" }));
     let file = json!({
         "robots": [{ "name": "ci", "rights": [{ "on": "team", "permissions": ["repository:pull", "repository:push"] }] }],
         "workloads": [{

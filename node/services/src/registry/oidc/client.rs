@@ -18,6 +18,8 @@ use crate::registry::Registry;
 const KEPT: Duration = Duration::from_secs(300);
 /// The scopes that are asked for by default, if the provider offers them.
 const USUAL_SCOPES: [&str; 4] = ["profile", "email", "groups", "offline_access"];
+/// Entra ID's code for a grant that has to be redeemed without the secret, as those of its device flow have to.
+const NO_SECRET_WANTED: &str = "AADSTS700025:";
 
 /// What a provider said about itself.
 #[derive(Debug)]
@@ -108,15 +110,23 @@ impl ProviderClient<'_> {
     /// Asks the token endpoint for a grant.
     pub(super) async fn grant(&self, pairs: &[(&str, &str)]) -> Result<Result<Value, Denial>, OidcError> {
         let url = endpoint(&self.described.discovery.token_endpoint, "log-ins of people")?;
-        Ok(self.post(url, pairs, !self.takes_secret_as("client_secret_basic").unwrap_or(true)).await?)
+        let in_form = !self.takes_secret_as("client_secret_basic").unwrap_or(true);
+        match self.post(url, pairs, self.secret.as_deref(), in_form).await? {
+            Err(denial) if denial.description.starts_with(NO_SECRET_WANTED) => {}
+            answer => return Ok(answer),
+        }
+        Ok(self.post(url, pairs, None, false).await?)
     }
 
     /// Asks for the codes of the device flow. Dex reads the secret only from the form there.
-    pub(super) async fn device_codes(&self) -> Result<Value, OidcError> {
+    pub(super) async fn device_codes(&self, more: &[(&str, &str)]) -> Result<Result<Value, Denial>, OidcError> {
         let purpose = "the device flow: create an access key for the API in the console, and use it as the password";
         let url = endpoint(&self.described.discovery.device_authorization_endpoint, purpose)?;
         let in_form = self.takes_secret_as("client_secret_post").unwrap_or(false);
-        self.post(url, &[("scope", &self.scopes())], in_form).await?.map_err(Denial::into_error)
+        let scopes = self.scopes();
+        let mut pairs = vec![("scope", scopes.as_str())];
+        pairs.extend_from_slice(more);
+        Ok(self.post(url, &pairs, self.secret.as_deref(), in_form).await?)
     }
 
     fn takes_secret_as(&self, method: &str) -> Option<bool> {
@@ -128,9 +138,10 @@ impl ProviderClient<'_> {
         &self,
         url: &str,
         pairs: &[(&str, &str)],
+        secret: Option<&str>,
         secret_in_form: bool,
     ) -> Result<Result<Value, Denial>, IssuerError> {
-        let (id, secret) = (self.provider.client_id.as_str(), self.secret.as_deref());
+        let id = self.provider.client_id.as_str();
         let basic = |secret| format!("Basic {}", STANDARD.encode(format!("{}:{}", escaped(id), escaped(secret))));
         let login = secret.filter(|_| !secret_in_form).map(basic);
         let mut pairs = pairs.to_vec();

@@ -126,7 +126,7 @@ impl IssuerClient {
     pub(in crate::registry) async fn discover(&self, registry: &Registry) -> Result<(Discovery, KeySet), IssuerError> {
         let issuer = self.issuer.trim_end_matches('/');
         let described = self.get(registry, &format!("{issuer}{DISCOVERY}"), None).await?;
-        let discovery: Discovery = serde_json::from_value(described).map_err(|error| {
+        let mut discovery: Discovery = serde_json::from_value(described).map_err(|error| {
             IssuerError(format!("{issuer}{DISCOVERY} describes no issuer: {}", quoted(&error.to_string())))
         })?;
         if discovery.issuer.trim_end_matches('/') != issuer {
@@ -135,6 +135,8 @@ impl IssuerClient {
                 quoted(&discovery.issuer)
             )));
         }
+        // Amazon EKS and other clusters have no such endpoint, and put a URN in its place.
+        discovery.authorization_endpoint = discovery.authorization_endpoint.filter(|url| !url.starts_with("urn:"));
         // Browsers are sent to these.
         for url in discovery.authorization_endpoint.iter().chain(&discovery.end_session_endpoint) {
             self.check_url(url)?;

@@ -101,9 +101,10 @@ pub(super) fn period(provider: &OidcProvider) -> Duration {
     if provider.refresh == 0 { EVERY } else { Duration::from_secs(provider.refresh) }
 }
 
-/// Whether the provider refuses the person, rather than this client or this request. Dex has a code of its own.
+/// Whether the provider refuses the person, rather than this client or this request. Dex has a code of its own, and
+/// Entra ID asks for an interaction when a policy or a lost assignment keeps the person out.
 fn is_refusal(denial: &Denial) -> bool {
-    matches!(denial.code.as_str(), "invalid_grant" | "access_denied")
+    matches!(denial.code.as_str(), "invalid_grant" | "access_denied" | "interaction_required")
         || (denial.code == "invalid_request" && denial.description.starts_with("Refresh token"))
 }
 

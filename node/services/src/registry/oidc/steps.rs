@@ -100,10 +100,10 @@ impl ProviderClient<'_> {
                 let (nonce, key) = (derived("nonce", seed.reveal()), needs_key.then_some(CONSOLE));
                 Box::pin(self.admit(&granted, Some(&nonce), key, asker)).await
             }
-            LoginStep::BeginDevice => device_login(&self.device_codes().await?).map(StepOutcome::Device),
+            LoginStep::BeginDevice => Box::pin(self.begin_device()).await.map(StepOutcome::Device),
             LoginStep::PollDevice { ticket } => {
-                let pairs =
-                    [("grant_type", "urn:ietf:params:oauth:grant-type:device_code"), ("device_code", ticket.reveal())];
+                let mut pairs = vec![("grant_type", "urn:ietf:params:oauth:grant-type:device_code")];
+                pairs.extend(["device_code", "code_verifier"].into_iter().zip(ticket.reveal().split('\n')));
                 match self.grant(&pairs).await? {
                     Ok(granted) => Box::pin(self.admit(&granted, None, Some(COMMAND_LINE), asker)).await,
                     Err(denial) if matches!(denial.code.as_str(), "authorization_pending" | "slow_down") => {
@@ -118,6 +118,22 @@ impl ProviderClient<'_> {
                 Ok(StepOutcome::Redirect(with_query(url, pairs)))
             }
         }
+    }
+
+    /// RFC 8628 has no PKCE, but Keycloak demands it if the client has a PKCE method. The verifier is then the second line of
+    /// the ticket.
+    async fn begin_device(&self) -> Result<DeviceLogin, OidcError> {
+        match self.device_codes(&[]).await? {
+            Err(denial) if denial.description.contains("code_challenge") => {}
+            answer => return device_login(&answer.map_err(Denial::into_error)?),
+        }
+        let mut random = [0; 32];
+        self.registry.entropy.fill(&mut random);
+        let verifier = URL_SAFE_NO_PAD.encode(random);
+        let challenge = hashed(&verifier);
+        let proof = [("code_challenge", challenge.as_str()), ("code_challenge_method", "S256")];
+        let login = device_login(&self.device_codes(&proof).await?.map_err(Denial::into_error)?)?;
+        Ok(DeviceLogin { ticket: format!("{}\n{verifier}", login.ticket), ..login })
     }
 
     fn login_url(&self, seed: &str, redirect_uri: &str) -> Result<String, OidcError> {
