@@ -15,6 +15,7 @@ const STARTS = [
   '/images/shop/till@1.5',
   '/images/shop/tools/scale@2.0',
   '/projects/hub',
+  '/search?q=till',
   ...['findings', 'gates', 'signers'].map((tab) => `/projects/release?tab=${tab}`),
   '/projects/release/dry-run',
   '/images/release/kiosk?tab=artifacts',
@@ -77,6 +78,9 @@ test('dialogs and the sign-in form are accessible', async ({ page, sample }) => 
     ['/security?tab=signers', 'Add a signer'],
     ['/security?tab=scanners', 'Add a scanner'],
     ['/projects/shop?tab=gates', 'New exception'],
+    ['/projects/shop?tab=retention', 'New retention rule'],
+    ['/projects/shop?tab=webhooks', 'New webhook'],
+    ['/security?tab=gates', 'Edit the allowlist'],
     ['/robots', /^(New|Create).* robot/],
   ] as const) {
     await open(page, sample.office, path);

@@ -32,6 +32,11 @@ test('rules are written, tried and run, and a release is made immutable', async 
   await expect(main.getByRole('row', { name: 'app:build-1' })).toContainText('No rule keeps it');
   await expect(main.getByRole('row', { name: 'app:v1' })).toContainText('Immutable by the rule releases');
 
+  await main.getByRole('button', { name: 'Edit last' }).click();
+  await dialog.getByLabel('Except tags').fill('build-0');
+  await save();
+  await expect(main.getByText('A run would delete'), 'a dry run of earlier rules').toHaveCount(0);
+
   await main.getByRole('button', { name: 'Schedule' }).click();
   await dialog.getByLabel('When').fill('weekly');
   await save();

@@ -1,5 +1,6 @@
 // Signatures, scans, gates and denials, with real cosign and real Trivy.
 import type { Page } from '@playwright/test';
+import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { expect, open, settled, test } from './kit';
 import { violations } from './kit/axe';
@@ -268,4 +269,39 @@ test('the dry run of a gate for all projects goes through every part of each', a
   await open(page, office, '/projects/many?tab=gates', 'ana');
   await expect(row(page, 'signed')).toContainText('Off');
   await expect(row(page, 'signed').getByRole('button')).toHaveCount(0);
+});
+
+test('findings are exported, and the CVE allowlists let an image through', async ({ page, nodes }) => {
+  const [main, dialog] = [page.getByRole('main'), page.getByRole('dialog')];
+  const office = await nodes.first(WITH_TRIVY);
+  await makeProject(office, 'release');
+  await pushDatabase(office);
+  await office.api('PUT', '/configurations', { scanner_database: DATABASE });
+  await office.api('PUT', '/projects/release', { metadata: { prevent_vul: 'true', severity: 'critical' } });
+  await pushScannable(office, 'vulnerable', 'release/till:old');
+  await scanned(office, 'release/till:old');
+  await pulls(office, 'release/till:old', /CVE-2099-0001/);
+
+  await open(page, office, '/projects/release?tab=findings', 'ana');
+  await press(page, 'Export');
+  await dialog.getByLabel('Vulnerabilities').fill('CVE-2099-0001');
+  const [download] = await Promise.all([page.waitForEvent('download'), finish(page, 'Download CSV')]);
+  expect(readFileSync(await download.path(), 'utf8').match(/(?<=,)CVE-[\d-]+(?=,)/g)).toEqual(['CVE-2099-0001']);
+
+  await open(page, office, '/security?tab=gates');
+  await press(page, 'Edit the allowlist');
+  await dialog.getByLabel('Vulnerabilities').fill('CVE-2099-0001, CVE-2099-0002\n');
+  await dialog.getByLabel('Last day').fill('2098-12-31');
+  await finish(page, 'Save');
+  await expect(main).toContainText('The list ends on 1 Jan 2099');
+  await pulls(office, 'release/till:old', 'served');
+
+  await open(page, office, '/projects/release?tab=gates', 'ana');
+  await expect(main).toContainText(/uses the system’s list.*CVE-2099-0001/s);
+  await press(page, 'Edit the allowlist');
+  await dialog.getByLabel('Use the system’s list').uncheck();
+  await dialog.getByLabel('Vulnerabilities').fill('CVE-2099-0003');
+  await finish(page, 'Save');
+  await expect(main).toContainText(/has its own list.*CVE-2099-0003/s);
+  await pulls(office, 'release/till:old', /CVE-2099-0001/);
 });

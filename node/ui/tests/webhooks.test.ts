@@ -30,7 +30,7 @@ test('a webhook is created, fails, recovers, shows its log and is deleted', asyn
   await pushImage(office, 'hooks/app:1');
   await expect(main.getByRole('row', { name: /deploy.*Failing.*1 event waits.*answered 503/ })).toBeVisible();
   await main.getByRole('button', { name: 'Deliveries of deploy' }).click();
-  await expect(main.getByRole('row', { name: /hooks\/app:1.*Is tried again/ })).toBeVisible();
+  await expect(main.getByRole('row', { name: /hooks\/app:1.*Retrying/ })).toBeVisible();
 
   // An edit keeps the secret, and ends the pause.
   status = 200;
@@ -48,4 +48,16 @@ test('a webhook is created, fails, recovers, shows its log and is deleted', asyn
   await dialog.getByRole('button', { name: 'Delete' }).click();
   await expect(main.getByText('This project has no webhooks yet.')).toBeVisible();
   receiver.close();
+});
+
+test('the settings tell whether webhooks work, also before the first one exists', async ({ page, nodes }) => {
+  const site = await nodes.first();
+  const sends = page.getByLabel('Send the events of webhooks');
+  await open(page, site, '/settings');
+  await expect(sends).toBeChecked();
+  await sends.uncheck();
+  await page.getByRole('button', { name: 'Save' }).click();
+  await expect.poll(async () => (await site.api('GET', '/systeminfo')).notification_enable).toBe(false);
+  await open(page, site, '/settings');
+  await expect(sends).not.toBeChecked();
 });

@@ -7,12 +7,16 @@
   import t from '@text/settings';
   import SettingsForm from './SettingsForm.svelte';
 
-  const settings = resource(
-    () => Promise.all([body(api.GET('/configurations')), body(api.GET('/auditlog-exts/events'))]),
-    {
-      topics: ['access'],
-    },
-  );
+  async function loadSettings() {
+    const [stored, system] = await Promise.all([body(api.GET('/configurations')), body(api.GET('/systeminfo'))]);
+    // Until it is set, this setting only tells whether a webhook exists. `/systeminfo` tells whether events are sent.
+    stored.notification_enable.value = system.notification_enable !== false;
+    return stored;
+  }
+
+  const settings = resource(() => Promise.all([loadSettings(), body(api.GET('/auditlog-exts/events'))]), {
+    topics: ['access'],
+  });
 </script>
 
 <Page title={menu.settings} lead={t.lead}>

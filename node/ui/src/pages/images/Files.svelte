@@ -3,7 +3,7 @@
   import { api, body } from '@/api/client';
   import { bytes } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
-  import { Card, Load, LocalTable } from '@/parts';
+  import { Card, Empty, Load, LocalTable } from '@/parts';
   import words from '@text/images';
   import { ARTIFACT, artifactPath } from './image';
 
@@ -37,6 +37,7 @@
           <td><code>{path}</code></td>
           <td class="end">{bytes(size)}</td>
         {/snippet}
+        {#snippet empty()}<Empty text={t.noFiles} />{/snippet}
       </LocalTable>
     {/snippet}
   </Load>

@@ -10,8 +10,9 @@
   import ProjectAudit from '../access/ProjectAudit.svelte';
   import ProjectMembers from '../access/ProjectMembers.svelte';
   import ProjectRobots from '../access/ProjectRobots.svelte';
-  import Retention from '../retention/Retention.svelte';
+  import Allowlist from '../security/Allowlist.svelte';
   import Exceptions from '../security/Exceptions.svelte';
+  import ExportFindings from '../security/ExportFindings.svelte';
   import FindingSearch from '../security/FindingSearch.svelte';
   import Gates from '../security/Gates.svelte';
   import HeldTags from '../security/HeldTags.svelte';
@@ -19,6 +20,7 @@
   import LabelList from './LabelList.svelte';
   import { isCache, isPublic, loadProject, projectPath } from './project';
   import Repositories from './Repositories.svelte';
+  import Retention from './retention/Retention.svelte';
   import Settings from './Settings.svelte';
   import Webhooks from './Webhooks.svelte';
 
@@ -72,11 +74,17 @@
       >
         {#snippet children(tab)}
           {#if tab === 'findings'}
-            <FindingSearch project={name} />
+            <FindingSearch project={name}>
+              {#snippet actions()}{#if may('export-cve', 'create')}<ExportFindings {project} />{/if}{/snippet}
+            </FindingSearch>
           {:else if tab === 'gates'}
             <Gates {project} {may} />
             <HeldTags project={name} {may} />
             <Exceptions project={name} {may} />
+            {#if project.metadata?.prevent_vul === 'true'}<Allowlist
+                {project}
+                mayEdit={may('project', 'update')}
+              />{/if}
           {:else if tab === 'signers'}
             <Signers {project} {may} />
           {:else if tab === 'retention'}

@@ -6,6 +6,7 @@
   import type { PageQuery, Tone } from '@/parts/types';
   import common from '@text/frame';
   import t from '@text/webhooks';
+  import { shortened } from '../security/security';
 
   let { project, id, name }: { project: string; id: number; name: string } = $props();
 
@@ -50,7 +51,7 @@
       {const { event_type, resource: about, attempts: count } = $derived(delivery.extra_attrs)}
       <td class="wide">
         {t.types[event_type] ?? event_type}
-        <div class="muted">{about}</div>
+        <div class="muted">{shortened(about)}</div>
       </td>
       <td class="wide">
         <Status tone={tones[delivery.status] ?? 'neutral'}>{t.statuses[delivery.status]}</Status>

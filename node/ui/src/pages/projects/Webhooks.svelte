@@ -15,13 +15,15 @@
   type Webhook = Api['WebhookPolicy'];
   let { project, may }: { project: Api['Project']; may: May } = $props();
 
-  const path = $derived({ project_name_or_id: String(project.project_id) });
+  const path = $derived({ project_name_or_id: project.name });
   const pathOf = ({ id }: Webhook) => ({ params: { path: { ...path, webhook_policy_id: String(id) } } });
   const webhooks = resource(
     () => allPages((query) => api.GET('/projects/{project_name_or_id}/webhook/policies', { params: { path, query } })),
     { topics: ['access'], every: 3_000 },
   );
   const logged = $derived(webhooks.data?.find(({ id }) => String(id) === address.value('log')));
+  // The path of a chat's webhook is its secret.
+  const originOf = (url: string) => (URL.canParse(url) ? new URL(url).origin : '');
   const tones: Record<string, Tone> = { ok: 'good', failing: 'error', elsewhere: 'info' };
 
   let editing = $state<{ of?: Webhook }>();
@@ -46,9 +48,11 @@
 </script>
 
 {#if tested}
-  <Notice tone={tested.delivered ? 'good' : 'error'}>
-    {(tested.delivered ? t.delivered : t.undelivered)(tested.name, tested.message)}
-  </Notice>
+  <div role="alert">
+    <Notice tone={tested.delivered ? 'good' : 'error'}>
+      {(tested.delivered ? t.delivered : t.undelivered)(tested.name, tested.message)}
+    </Notice>
+  </div>
 {/if}
 
 <Card title={t.title} lead={t.lead}>
@@ -69,7 +73,7 @@
             {const { name, delivery } = $derived(webhook)}
             <td class="wide">
               {name}
-              <div class="muted">{URL.parse(webhook.url)?.origin}</div>
+              <div class="muted">{originOf(webhook.url)}</div>
             </td>
             <td>{webhook.event_types.map((type) => t.types[type] ?? type).join(', ')}</td>
             <td class="wide">

@@ -1,5 +1,6 @@
 <!-- The findings of all images of a project, or without one of all projects: counted, and to search. -->
 <script lang="ts">
+  import type { Snippet } from 'svelte';
   import { api, body, containing, paged } from '@/api/client';
   import { count, shell, shortDigest } from '@/frame/format';
   import { artifactLink } from '@/frame/links';
@@ -13,7 +14,7 @@
   import FindingFilters from './FindingFilters.svelte';
   import { SEVERITIES } from './security';
 
-  let { project }: { project?: string } = $props();
+  let { project, actions }: { project?: string; actions?: Snippet } = $props();
 
   const t = words.findings;
   const FRESH: Freshness = { topics: ['images'] };
@@ -77,6 +78,7 @@
               {#each KEYS as key (key)}<option value={key}>{t.keys[key]}</option>{/each}
             </select>
             <FindingFilters />
+            {@render actions?.()}
           {/snippet}
           {#snippet row(item)}
             {const { cve_id: id, cvss_v3_score: score, fixed_version: fix, desc: description } = $derived(item)}

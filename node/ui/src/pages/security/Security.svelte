@@ -4,6 +4,7 @@
   import { Page, Tabs } from '@/parts';
   import menu from '@text/menu';
   import t from '@text/security';
+  import Allowlist from './Allowlist.svelte';
   import Denials from './Denials.svelte';
   import FindingSearch from './FindingSearch.svelte';
   import Gates from './Gates.svelte';
@@ -18,6 +19,7 @@
     {#snippet children(tab)}
       {#if tab === 'gates'}
         <Gates {may} />
+        <Allowlist mayEdit />
       {:else if tab === 'signers'}
         <Signers {may} />
       {:else if tab === 'denied'}

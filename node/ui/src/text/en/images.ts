@@ -126,6 +126,7 @@ export default {
     noConfiguration: 'Its configuration can’t be shown: it is out of reach, too large or not valid JSON.',
     chartFiles: { 'readme.md': 'Readme', 'values.yaml': 'Values', license: 'Licence' },
     path: 'Path',
+    noFiles: 'It has no files.',
     noFile: 'There is no such file.',
   },
   settings: {

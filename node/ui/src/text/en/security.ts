@@ -121,6 +121,33 @@ export default {
     none: 'The scanned images have no findings.',
   },
 
+  exports: {
+    open: 'Export',
+    title: 'Export findings',
+    submit: 'Download CSV',
+    repositories: 'Repositories',
+    repositoriesHint: 'Patterns without the project, separated by commas: app,team/**. Empty: all.',
+    tags: 'Tags',
+    tagsHint: 'Patterns, separated by commas. Empty: all.',
+    ids: 'Vulnerabilities',
+    idsHint: 'Such as CVE-2024-3094, separated by commas. Empty: all.',
+  },
+  allowlist: {
+    title: 'CVE allowlist',
+    lead: 'Harbor’s project setting prevent_vul ignores these vulnerabilities, unless the project has its own list. Gates do not: they have exceptions.',
+    systemLead: 'The setting prevent_vul ignores these vulnerabilities. This project uses the system’s list.',
+    ownLead: 'The setting prevent_vul ignores these vulnerabilities. This project has its own list.',
+    edit: 'Edit the allowlist',
+    none: 'The list is empty.',
+    ends: (time: string) => `The list ends on ${time}.`,
+    ended: (time: string) => `The list ended on ${time}, so nothing is ignored.`,
+    useSystem: 'Use the system’s list',
+    ids: 'Vulnerabilities',
+    idsHint: 'Such as CVE-2024-3094, one on each line.',
+    until: 'Last day',
+    untilHint: 'In UTC. Empty: the list does not end.',
+  },
+
   gates: {
     title: 'Gates',
     lead: 'A gate names rules that an image must meet to be pulled. Each site enforces it by itself, also when it is cut off.',

@@ -50,7 +50,7 @@ export default {
   event: 'Event',
   queued: 'Queued',
   attempts: 'Attempts',
-  statuses: { Pending: 'Waits', Running: 'Is tried again', Success: 'Delivered', Error: 'Given up' } as Record<
+  statuses: { Pending: 'Waiting', Running: 'Retrying', Success: 'Delivered', Error: 'Given up' } as Record<
     string,
     string
   >,

@@ -6,9 +6,9 @@
   import { Badge, Card, Empty, Field, FormDialog, PagedTable, Status, Time, type PageQuery, type Tone } from '@/parts';
   import common from '@text/frame';
   import words from '@text/retention';
-  import { entry } from '../images/json';
-  import { projectPath } from '../projects/project';
-  import { asSentence } from '../security/security';
+  import { entry } from '../../images/json';
+  import { projectPath } from '../project';
+  import { asSentence } from '../../security/security';
   import RetentionLog from './RetentionLog.svelte';
 
   let { project, policy, may }: { project: Api['Project']; policy: string; may: May } = $props();

@@ -4,8 +4,8 @@
   import { shortDigest } from '@/frame/format';
   import { Badge, Card, Check, Empty, Form, LocalTable, Notice, Time } from '@/parts';
   import words from '@text/retention';
-  import { projectPath } from '../projects/project';
-  import { asSentence } from '../security/security';
+  import { projectPath } from '../project';
+  import { asSentence } from '../../security/security';
 
   let { project }: { project: string } = $props();
 

@@ -9,10 +9,18 @@
   import { deleteRule, loadRules, RESOURCES, type Rule, type RuleKind } from './rules';
   import TagRuleDialog from './TagRuleDialog.svelte';
 
-  let { kind, project, may }: { kind: RuleKind; project: string; may: May } = $props();
+  interface Props {
+    kind: RuleKind;
+    project: string;
+    may: May;
+    /** Gets the rules as a text, which changes only when they do. */
+    onload: (rules: string) => void;
+  }
+  let { kind, project, may, onload }: Props = $props();
 
   const words = $derived(t[kind]);
   const rules = resource(() => loadRules(kind, project), { topics: ['access'], every: 15_000 });
+  $effect(() => onload(JSON.stringify(rules.data)));
   let draft = $state<{ of?: Rule }>();
 
   const remove = ({ id, name }: Rule) =>

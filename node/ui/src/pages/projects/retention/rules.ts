@@ -1,6 +1,6 @@
 // The two kinds of rules about tags, and their routes.
 import { allPages, api, type Api } from '@/api/client';
-import { projectPath } from '../projects/project';
+import { projectPath } from '../project';
 
 export type RuleKind = 'retention' | 'immutable';
 export type Rule = Api['ImmutableRuleInfo'] & Partial<Api['RetentionRuleInfo']>;

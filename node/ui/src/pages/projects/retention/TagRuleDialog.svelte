@@ -5,7 +5,7 @@
   import { Check, Field, FormDialog, Select } from '@/parts';
   import common from '@text/frame';
   import t from '@text/retention';
-  import { optionsOf } from '../security/security';
+  import { optionsOf } from '../../security/security';
   import { saveRule, type Rule, type RuleKind } from './rules';
 
   let { kind, project, given, onclose }: { kind: RuleKind; project: string; given?: Rule; onclose: () => void } =

@@ -9,11 +9,18 @@
   let { project, may }: { project: Api['Project']; may: May } = $props();
 
   const policy = $derived(project.metadata?.retention_id);
+  const rules = $state({ retention: '', immutable: '' });
 </script>
 
-<TagRules kind="retention" project={project.name} {may} />
+<TagRules kind="retention" project={project.name} {may} onload={(text) => (rules.retention = text)} />
 {#if policy}
-  <RetentionDryRun project={project.name} />
+  <!-- A dry run of earlier rules would mislead. -->
+  {#key rules.retention + rules.immutable}<RetentionDryRun project={project.name} />{/key}
   <RetentionRuns {project} {policy} {may} />
 {/if}
-{#if may('immutable-tag', 'list')}<TagRules kind="immutable" project={project.name} {may} />{/if}
+{#if may('immutable-tag', 'list')}<TagRules
+    kind="immutable"
+    project={project.name}
+    {may}
+    onload={(text) => (rules.immutable = text)}
+  />{/if}

@@ -4,7 +4,7 @@
   import { resource } from '@/frame/resource.svelte';
   import { Code, Dialog, Empty, Load, Select } from '@/parts';
   import words from '@text/retention';
-  import { shortened } from '../security/security';
+  import { shortened } from '../../security/security';
 
   let { policy, run, onclose }: { policy: string; run: number; onclose: () => void } = $props();
 
