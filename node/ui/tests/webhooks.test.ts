@@ -39,7 +39,7 @@ test('a webhook is created, fails, recovers, shows its log and is deleted', asyn
   await dialog.getByRole('button', { name: 'Save' }).click();
   await expect(main.getByRole('row', { name: /hooks\/app:1.*Delivered/ })).toBeVisible();
   expect(new Set(headers)).toEqual(new Set(['Bearer 4711']));
-  await main.getByRole('button', { name: 'Delivery 1' }).click();
+  await main.getByRole('button', { name: 'Details of delivery 1' }).click();
   await expect(dialog).toContainText('attempt 1: the receiver answered 503');
   await expect(dialog).toContainText('"repo_full_name": "hooks/app"');
   await page.keyboard.press('Escape');

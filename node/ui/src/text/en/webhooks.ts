@@ -11,7 +11,7 @@ export default {
   testOf: (name: string) => `Send a test event to ${name}`,
   delivered: (name: string, why: string) => `${name} got the test event: ${why}.`,
   undelivered: (name: string, why: string) => `${name} did not get the test event: ${why}.`,
-  log: 'Log',
+  log: 'Deliveries',
   logOf: (name: string) => `Deliveries of ${name}`,
 
   name: 'Name',
@@ -56,6 +56,6 @@ export default {
   >,
   noDeliveries: 'This site has sent nothing for this webhook yet.',
   details: 'Details',
-  delivery: (number: number) => `Delivery ${number}`,
+  delivery: (number: number) => `Details of delivery ${number}`,
   body: 'Body',
 };
