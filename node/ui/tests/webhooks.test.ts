@@ -2,6 +2,7 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, open, test } from './kit';
+import { violations } from './kit/axe';
 import { pushImage } from './kit/images';
 
 test('a webhook is created, fails, recovers, shows its log and is deleted', async ({ page, sample: { office } }) => {
@@ -31,6 +32,7 @@ test('a webhook is created, fails, recovers, shows its log and is deleted', asyn
   await expect(main.getByRole('row', { name: /deploy.*Failing.*1 event waits.*answered 503/ })).toBeVisible();
   await main.getByRole('button', { name: 'Deliveries of deploy' }).click();
   await expect(main.getByRole('row', { name: /hooks\/app:1.*Retrying/ })).toBeVisible();
+  expect(await violations(page)).toEqual([]);
 
   // An edit keeps the secret, and ends the pause.
   status = 200;

@@ -3,7 +3,7 @@ export default {
   title: 'Search',
   lead: 'Finds repositories and artifacts by names, descriptions, tags, labels and annotations.',
   terms: 'Terms',
-  hint: 'All terms must match. Use words, or filters such as project:shop, type:chart, tag:v2, label:stable, annotation:source=github.',
+  hint: 'All terms must match. Use words, or filters such as project:NAME, type:chart, tag:v2, label:stable, annotation:source=github.',
   save: 'Save this search',
   saved: 'Saved searches',
   savedLead: 'They are kept for you at this site.',
