@@ -5,13 +5,14 @@
 // Optional: WIDTHS='1360 390', SCHEME=dark, AS=ana (or AS=visitor), SITE=shop, PRESS='Invite a site'.
 // A button for one page alone follows its address: /mesh#Invite.
 import { expect, open, settled, test } from './kit';
-import { addReplication, addSecurity } from './kit/sample';
+import { addIdentity, addReplication, addSecurity } from './kit/sample';
 
 const { PAGES = '/', OUT = 'test-results', WIDTHS = '1360 820 390', AS = 'admin', SITE, SCHEME, PRESS } = process.env;
 
 test('look', async ({ page, sample }) => {
   await addReplication(sample);
   await addSecurity(sample);
+  await addIdentity(sample);
   await page.emulateMedia({ colorScheme: SCHEME === 'dark' ? 'dark' : 'light' });
   for (const path of PAGES.split(' ')) {
     await open(page, SITE === 'shop' ? sample.shop : sample.office, path, AS === 'visitor' ? null : AS);

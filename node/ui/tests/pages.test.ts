@@ -3,7 +3,7 @@ import { createServer } from 'node:http';
 import { expect, open, settled, test } from './kit';
 import { violations } from './kit/axe';
 import { crawl, ROUTES } from './kit/crawl';
-import { addReplication, addSecurity, makeSample } from './kit/sample';
+import { addIdentity, addReplication, addSecurity, makeSample } from './kit/sample';
 
 const MARKUP = `<img src=x id=planted><b onclick=alert(1)>"'</td><script id=planted>alert(1)</script>{{7*7}}`;
 
@@ -31,6 +31,7 @@ test('every page opens by its address, is accessible, fits a phone, and shows ma
   const sample = await makeSample(nodes, MARKUP);
   await addReplication(sample, MARKUP);
   await addSecurity(sample, MARKUP);
+  await addIdentity(sample, MARKUP);
   const { office } = sample;
 
   // An upstream and a job that put markup into their errors.
@@ -81,6 +82,11 @@ test('dialogs and the sign-in form are accessible', async ({ page, sample }) => 
     ['/projects/shop?tab=retention', 'New retention rule'],
     ['/projects/shop?tab=webhooks', 'New webhook'],
     ['/security?tab=gates', 'Edit the allowlist'],
+    ['/identity', 'Add a directory'],
+    ['/identity', 'Add a provider'],
+    ['/identity?tab=workloads', 'Add a workload trust'],
+    ['/users?tab=groups', 'Roles of'],
+    ['/account', 'New access key'],
     ['/robots', /^(New|Create).* robot/],
   ] as const) {
     await open(page, sample.office, path);

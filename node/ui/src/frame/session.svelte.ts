@@ -39,6 +39,9 @@ class Session {
 
   async signOut() {
     this.#hasSignedOut = true;
+    const own = await body(api.GET('/users/current')).catch(() => undefined);
+    // The node may send the browser on to the provider, to end the session there too.
+    if (own?.identity?.source.startsWith('oidc/')) return location.assign('/c/oidc/logout');
     await send(new Request('/c/log_out'));
     await this.refresh();
   }

@@ -46,6 +46,9 @@ export const test = base.extend<PerTest, PerWorker>({
   },
 });
 
+/** Only the identity provider of the tests speaks HTTPS. Its pages are not the console's. */
+const isOfProvider = (url: string) => url.startsWith('https://127.0.0.1:');
+
 async function watched(context: BrowserContext, use: () => Promise<void>) {
   const complaints: string[] = [];
   context.on('weberror', (error) => complaints.push(error.error().stack ?? String(error.error())));
@@ -55,10 +58,12 @@ async function watched(context: BrowserContext, use: () => Promise<void>) {
     const isOutage = message.text().includes('net::ERR_CONNECTION_REFUSED');
     // Svelte warns when a load goes on after its page was left. `resource` drops what such a load returns.
     const isLateLoad = message.text().includes('derived_inert');
+    if (isOfProvider(message.location().url)) return;
     if (['error', 'warning'].includes(message.type()) && !isRefusal && !isOutage && !isLateLoad)
       complaints.push(message.text());
   });
   context.on('request', (request) => {
+    if (isOfProvider(request.isNavigationRequest() ? request.url() : request.frame().url())) return;
     if (!/^(blob:)?http:\/\/127\.0\.0\.1:/.test(request.url())) complaints.push(`a request to ${request.url()}`);
   });
   // Svelte's warnings do not say where they come from.
@@ -77,7 +82,8 @@ async function serveFrom(folder: string, context: BrowserContext) {
     const asset = new URL(route.request().url()).pathname.match(/^\/ui\/(assets\/.*)/)?.[1];
     const file = join(folder, `${asset ?? 'index.html'}.gz`);
     const type = { js: 'text/javascript', css: 'text/css', svg: 'image/svg+xml' }[asset?.split('.').pop() ?? ''];
-    if (!existsSync(file)) return route.fulfill({ status: 404 });
+    // A redirect passes this handler by, so the binary's console asks for its own files then.
+    if (!existsSync(file)) return route.continue();
     const body = gunzipSync(readFileSync(file));
     await route.fulfill(asset ? { contentType: type, body } : { response: await route.fetch(), body });
   });

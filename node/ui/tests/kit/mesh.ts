@@ -11,6 +11,7 @@ export class Nodes {
   #sites: Site[] = [];
   #joined = new Map<Site, string[]>();
   #cut = new Set<Site>();
+  #endings: (() => void)[] = [];
 
   /** A machine whose node has not been started. `settings` are lines of TOML with dotted keys. */
   machine(name: string, settings?: string): Site {
@@ -52,7 +53,13 @@ export class Nodes {
     if (this.#cut.delete(site)) nftables(`delete table inet cut${site.port}`);
   }
 
+  /** For other servers of the test. */
+  atEnd(stop: () => void) {
+    this.#endings.push(stop);
+  }
+
   async end() {
+    for (const stop of this.#endings) stop();
     for (const site of this.#sites) this.heal(site);
     await Promise.all(this.#sites.map((site) => site.stop('SIGKILL')));
     rmSync(this.#folder, { recursive: true });

@@ -216,3 +216,37 @@ export async function addReplication({ office }: Sample, text?: string) {
   await office.api('POST', '/replication/policies', { name: 'base-images', ...rule });
   await office.run('replication', 'run', 'base-images', '--wait');
 }
+
+/** Adds a directory and a provider, which nobody asks, with a group, a workload trust and a key. Not for the shared sample. */
+export async function addIdentity({ office }: Sample, text?: string) {
+  const common = { description: text ?? 'Everybody at headquarters', disabled: true };
+  const issuer = 'https://127.0.0.1:1';
+  await expect.poll(async () => (await office.api('GET', '/mesh/sites')).level).toBe(2);
+  await office.api('POST', '/identity/directories', {
+    name: 'corp',
+    servers: ['ldaps://127.0.0.1:1'],
+    base_dn: 'dc=example,dc=org',
+    ...common,
+  });
+  await office.api('POST', '/identity/providers', {
+    name: 'company',
+    issuer,
+    client_id: 'portolan',
+    admin_groups: [text ?? 'admins'],
+    ...common,
+  });
+  await office.api('POST', '/identity/workloads', {
+    name: 'builds',
+    issuer,
+    audience: 'registry',
+    claims: [`ref=${text?.replace('*', '') ?? 'main'}`],
+    robot: 'shop+deploy',
+    ...common,
+  });
+  await office.api('POST', '/usergroups', {
+    group_name: 'operators',
+    source: 'oidc/company',
+    source_group: text ?? 'operators',
+  });
+  await office.api('POST', '/mesh/users/1/keys', { name: 'laptop', projects: ['shop'] });
+}

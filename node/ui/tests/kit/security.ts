@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { PASSWORD, type Site } from './site';
 
-const TOOLS = join(process.env.PORTOLAN_TOOLS ?? join(homedir(), '.cache/portolan/tools'), 'bin');
+export const TOOLS = join(process.env.PORTOLAN_TOOLS ?? join(homedir(), '.cache/portolan/tools'), 'bin');
 const run = promisify(execFile);
 
 /** The setting of a site that scans. Other sites have no scanner. */

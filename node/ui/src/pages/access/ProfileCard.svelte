@@ -19,7 +19,7 @@
   }
 </script>
 
-<Card title={t.users.profile}>
+<Card title={t.users.profile} lead={user.identity ? t.users.profileFrom(user.identity.source) : undefined}>
   <Form submit={common.save} action={save}>
     <Field label={t.users.fullName} required bind:value={() => realname, (text) => (typed.realname = text)} />
     <Field

@@ -22,7 +22,7 @@
   import { tellRobotsLeft } from './lists';
   import RobotCells from './RobotCells.svelte';
   import RobotDialog from './RobotDialog.svelte';
-  import RobotSecret from './RobotSecret.svelte';
+  import NewSecret from './NewSecret.svelte';
 
   interface Props {
     /** All of them, or a function that asks the node for one page. */
@@ -141,5 +141,5 @@
 {/if}
 <!-- It waits for the dialog before it, so that the focus can return to where that one was opened. -->
 {#if told && !editing && !feedback.question}
-  <RobotSecret name={told.name} secret={told.secret} onclose={() => (told = undefined)} />
+  <NewSecret name={told.name} secret={told.secret} onclose={() => (told = undefined)} />
 {/if}

@@ -14,6 +14,8 @@
   type Values = { [Name in keyof Stored]: Stored[Name]['value'] };
   let { stored, events }: { stored: Stored; events: string[] } = $props();
 
+  const DAY = 86_400;
+
   // Only what the user has touched is sent. The rest follows the node.
   let changes = $state<Partial<Values>>({});
   const values = $derived(
@@ -81,6 +83,17 @@
           min="1"
           required
           bind:value={get('token_expiration'), set('token_expiration')}
+        />
+        <Field
+          label={t.offlineDays}
+          hint={t.offlineHint}
+          type="number"
+          min="0"
+          step="any"
+          required
+          bind:value={
+            () => get('login_offline_seconds')() / DAY, (days) => set('login_offline_seconds')(Math.round(days * DAY))
+          }
         />
         <Field
           label={t.robotPrefix}

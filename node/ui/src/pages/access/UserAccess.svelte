@@ -3,12 +3,15 @@
   import { api } from '@/api/client';
   import { attempt, confirm, notify } from '@/frame/feedback.svelte';
   import { session } from '@/frame/session.svelte';
-  import { Card, Status, Time } from '@/parts';
+  import { Card, Time } from '@/parts';
   import access from '@text/access';
   import common from '@text/frame';
+  import LinkDialog from './LinkDialog.svelte';
   import LoginAtDialog from './LoginAtDialog.svelte';
   import PasswordButton from './PasswordButton.svelte';
-  import { about, isBuiltIn, signsInAt, type User } from './users';
+  import { about, isBuiltIn, rightsOf, signsInAt, type User } from './users';
+  import UserSource from './UserSource.svelte';
+  import UserState from './UserState.svelte';
 
   let { user }: { user: User } = $props();
 
@@ -16,6 +19,7 @@
   /** Nobody shuts themselves out here. */
   const isFixed = $derived(isBuiltIn(user) || user.user_id === session.user?.id);
   let isChoosing = $state(false);
+  let isLinking = $state(false);
 
   function toggleDisabled() {
     const [name, options] = [user.username, about(user)];
@@ -47,13 +51,13 @@
   <dl class="facts">
     <dt>{access.state}</dt>
     <dd class="row spread">
-      <Status tone={user.disabled ? 'neutral' : 'good'}>{user.disabled ? access.disabled : access.active}</Status>
+      <UserState {user} />
       {#if !isFixed}<button class="small" onclick={toggleDisabled}>{user.disabled ? t.enable : t.disable}</button>{/if}
     </dd>
     <dt>{t.kind}</dt>
     <dd class="row spread">
-      {user.sysadmin_flag ? t.everything : t.asMember}
-      {#if !isFixed}
+      {rightsOf(user)}
+      {#if !isFixed && !user.admin_role_in_auth}
         <button class="small" onclick={toggleAdministrator}>{user.sysadmin_flag ? t.demote : t.promote}</button>
       {/if}
     </dd>
@@ -62,19 +66,29 @@
       {signsInAt(user)}
       <button class="small" onclick={() => (isChoosing = true)}>{t.chooseSites}</button>
     </dd>
-    <dt>{common.password}</dt>
-    <dd class="row spread"><span aria-hidden="true">••••••••</span><PasswordButton {user} /></dd>
+    <dt>{access.source}</dt>
+    <dd class="row spread">
+      {user.identity?.source ?? access.local}
+      {#if !isFixed}<button class="small" onclick={() => (isLinking = true)}>{access.identity.move}</button>{/if}
+    </dd>
+    {#if user.identity}
+      <UserSource identity={user.identity} />
+    {:else}
+      <dt>{common.password}</dt>
+      <dd class="row spread"><span aria-hidden="true">••••••••</span><PasswordButton {user} /></dd>
+    {/if}
     <dt>{access.created}</dt>
     <dd class="row"><Time at={user.creation_time} /></dd>
   </dl>
 </Card>
 {#if isChoosing}<LoginAtDialog {user} onclose={() => (isChoosing = false)} />{/if}
+{#if isLinking}<LinkDialog {user} onclose={() => (isLinking = false)} />{/if}
 
 <style>
   dl {
     align-items: baseline;
   }
-  dd {
+  dl :global(dd) {
     min-height: 1.75rem;
   }
 </style>

@@ -8,6 +8,7 @@
   import { Badge, Load, Page } from '@/parts';
   import t from '@text/access';
   import menu from '@text/menu';
+  import AccessKeys from './AccessKeys.svelte';
   import { tellRobotsLeft } from './lists';
   import ProfileCard from './ProfileCard.svelte';
   import UserAccess from './UserAccess.svelte';
@@ -52,6 +53,7 @@
   <Load from={found}>
     {#snippet children(user)}
       <div class="columns"><ProfileCard {user} /><UserAccess {user} /></div>
+      <AccessKeys {user} />
     {/snippet}
   </Load>
 </Page>

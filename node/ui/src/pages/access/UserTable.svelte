@@ -3,10 +3,11 @@
   import { api, containing, paged } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
   import { link } from '@/frame/router.svelte';
-  import { Badge, Empty, Field, FormDialog, PagedTable, Status, Time, type PageQuery } from '@/parts';
+  import { Badge, Empty, Field, FormDialog, PagedTable, Time, type PageQuery } from '@/parts';
   import t from '@text/access';
   import common from '@text/frame';
   import { signsInAt } from './users';
+  import UserState from './UserState.svelte';
 
   let draft = $state<Record<'username' | 'realname' | 'email' | 'password', string>>();
 
@@ -24,6 +25,7 @@
   columns={[
     { label: common.userName, sort: 'username' },
     { label: t.users.email, sort: 'email' },
+    t.source,
     t.state,
     t.users.loginAt,
     { label: t.created, sort: 'creation_time' },
@@ -47,7 +49,8 @@
       {#if user.realname}<div class="muted small">{user.realname}</div>{/if}
     </td>
     <td>{user.email || common.none}</td>
-    <td><Status tone={user.disabled ? 'neutral' : 'good'}>{user.disabled ? t.disabled : t.active}</Status></td>
+    <td class={{ muted: !user.identity }}>{user.identity?.source ?? t.local}</td>
+    <td><UserState {user} /></td>
     <td class={{ muted: !user.login_at.length }}>{signsInAt(user)}</td>
     <td><Time at={user.creation_time} /></td>
   {/snippet}

@@ -6,6 +6,4 @@ export type Group = Api['UserGroup'] & Api['GroupMembers'];
 /** The options of a request about a group. */
 export const aboutGroup = (id: number) => ({ params: { path: { group_id: String(id) } } });
 
-export async function membersOf(id: number): Promise<string[]> {
-  return (await body(api.GET('/mesh/usergroups/{group_id}/members', aboutGroup(id)))).usernames;
-}
+export const membersOf = (id: number) => body(api.GET('/mesh/usergroups/{group_id}/members', aboutGroup(id)));

@@ -14,3 +14,8 @@ export function signsInAt(user: User): string {
   if (user.login_at.length) return t.users.atNamed(user.login_at);
   return user.sysadmin_flag ? t.users.atAuthorities : t.users.atOwnProjects;
 }
+
+export function rightsOf(user: User): string {
+  if (user.admin_role_in_auth) return t.users.throughGroup;
+  return user.sysadmin_flag ? t.users.everything : t.users.asMember;
+}

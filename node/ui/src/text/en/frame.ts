@@ -20,6 +20,8 @@ export default {
 
   signIn: 'Sign in',
   signInTo: 'Sign in to Portolan',
+  signInWith: (provider: string) => `Sign in with ${provider}`,
+  orPassword: 'or with a password',
   signOut: 'Sign out',
   userName: 'User name',
   password: 'Password',

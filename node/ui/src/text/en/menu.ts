@@ -12,6 +12,7 @@ export default {
   replication: 'Replication',
   downloads: 'Downloads',
   users: 'Users and groups',
+  identity: 'Identity sources',
   robots: 'Robots',
   roles: 'Roles',
   quotas: 'Quotas',

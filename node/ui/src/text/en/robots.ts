@@ -45,6 +45,7 @@ export default {
   deleteText: 'Everything that signs in as this robot stops working at once. This can’t be undone.',
 
   secretOf: (name: string) => `The secret of ${name}`,
+  secretOfKey: (name: string) => `The access key ${name}`,
   once: 'Copy the secret now. It is not shown again.',
   secret: 'Secret',
   docker: 'Sign in with Docker',

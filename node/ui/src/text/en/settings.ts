@@ -8,6 +8,8 @@ export default {
   sessionHint: 'A browser session ends when it is not used for this long.',
   tokenMinutes: 'Token lifetime in minutes',
   tokenHint: 'For clients such as Docker, which renew tokens by themselves. A node’s auth.token_ttl can shorten it.',
+  offlineDays: 'Days without a directory or provider',
+  offlineHint: 'While a person’s source can’t be asked, their last password and their access keys work for this long.',
   robotPrefix: 'Prefix of robot names',
   robotPrefixHint: 'Changing it renames all robots. Everything that signs in as one needs the new name.',
   projects: 'Projects',

@@ -1,0 +1,21 @@
+// The words about people's access keys.
+export default {
+  title: 'Access keys',
+  lead: 'A key is a password for docker login and other tools. It also works at a site that is cut off, and ends with your account.',
+  leadOfOthers: 'A key is a password for docker login and other tools. People create their keys themselves.',
+  none: 'There are no access keys.',
+  create: 'New access key',
+  nameHint: 'Where it is used, such as laptop. Letters, digits and - _ . @',
+  access: 'Rights',
+  accessHint: 'A key never has more rights than you have.',
+  levels: { pull: 'Pull', push: 'Pull and push', delete: 'Pull, push and delete', api: 'Everything, also the API' },
+  session: 'A browser’s session',
+  projects: 'Projects',
+  projectsHint: 'Names, separated by spaces or commas. Empty: all.',
+  allProjects: 'All',
+  days: 'Days until it expires',
+  daysHint: 'At most 366.',
+  expires: 'Expires',
+  expired: 'Expired',
+  deleteText: 'Tools that use this key can no longer sign in. This can’t be undone.',
+};
