@@ -22,6 +22,7 @@ mod forward_limits;
 pub mod forwarded;
 mod health;
 mod intake;
+mod oidc;
 pub mod operator;
 pub mod page;
 pub mod query;
@@ -230,6 +231,12 @@ impl AppState {
     #[must_use]
     pub const fn readiness(&self) -> &Readiness {
         &self.readiness
+    }
+
+    /// What turns credentials into principals.
+    #[must_use]
+    pub fn authenticator(&self) -> Arc<Authenticator> {
+        Arc::clone(&self.parts.authenticator)
     }
 
     /// The numbers.

@@ -8,6 +8,7 @@
     reason = "comments on fields become descriptions in the OpenAPI document; most fields need none"
 )]
 
+pub mod access_keys;
 pub mod bundle;
 mod client;
 pub mod content;
@@ -16,6 +17,7 @@ pub mod errors;
 pub mod findings;
 pub mod history;
 pub mod https;
+pub mod identity;
 pub mod images;
 pub mod inspect;
 pub mod job_service;
@@ -24,6 +26,7 @@ pub mod live;
 pub mod membership;
 pub mod mesh;
 pub mod node;
+pub mod oidc;
 pub mod overview;
 pub mod people;
 pub mod placement;
@@ -41,6 +44,7 @@ pub mod settings;
 pub mod sites;
 pub mod system;
 pub mod webhooks;
+pub mod workloads;
 
 use std::borrow::Cow;
 use std::fmt;

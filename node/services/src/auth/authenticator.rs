@@ -6,6 +6,7 @@
 
 mod by_password;
 mod carried;
+pub(super) mod delegated;
 mod lasting;
 mod vouched;
 
@@ -21,11 +22,13 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::backoff::Backoff;
 use super::checked::Checked;
+use super::delegation::Delegation;
 use super::line::{Full, Line};
 use super::password::{self, Verifier, WeakPassword};
 use super::scanner_pass::{self, ScannerPasses};
 use super::session::Sessions;
 use super::token::{Claims, Key, Reader};
+use super::workload::UnknownIssuerKeys;
 use super::{ADMIN, ClientCredentials, ClientSecret, Principal, PrincipalKind, TokenScope};
 use crate::directory::{Directory, DirectoryError, DirectorySnapshot, Profile, RobotEntry, USER_ADMIN, UserEntry};
 use ground::workers::TaskScope;
@@ -109,7 +112,8 @@ pub struct OpenAuth {
 /// Turns credentials into principals. One a node.
 #[derive(Debug)]
 pub struct Authenticator {
-    parts: OpenAuth,
+    pub(super) parts: OpenAuth,
+    pub(super) outside: Option<Arc<super::outside::OutsideReach>>,
     tokens: Reader,
     /// Encrypts the passwords that tokens and cookies carry.
     carrier: Sealer,
@@ -117,9 +121,10 @@ pub struct Authenticator {
     checked_key: Key,
     checked: Mutex<Checked>,
     backoff: Mutex<Backoff>,
-    line: Line,
+    pub(super) line: Line,
     operator: Arc<str>,
     passes: ScannerPasses,
+    unknown_keys: UnknownIssuerKeys,
 }
 
 impl Authenticator {
@@ -147,6 +152,8 @@ impl Authenticator {
             line: Line::new(parts.rules.password_checks),
             operator: "operator".into(),
             passes: ScannerPasses::default(),
+            outside: None,
+            unknown_keys: UnknownIssuerKeys::default(),
             parts,
         };
         let made_up = this.open_admin(password).await?;
@@ -225,6 +232,9 @@ impl Authenticator {
             let (name, scopes) = (scanner_pass::BEARER.into(), Some([].into()));
             return Ok(Principal { name, scopes, via, pass: Some(pass), ..Principal::anonymous() });
         }
+        if let Some(outcome) = self.by_delegation(credentials) {
+            return outcome;
+        }
         match credentials {
             ClientCredentials::None => Ok(Principal::anonymous()),
             ClientCredentials::LocalOperator => {
@@ -240,7 +250,16 @@ impl Authenticator {
     #[expect(clippy::unused_self, reason = "none but an authenticator makes principals")]
     fn principal(&self, kind: PrincipalKind, name: &Arc<str>, credential: Credential) -> Principal {
         let via = ActorOrigin { credential, ..ActorOrigin::default() };
-        Principal { kind, name: Arc::clone(name), scopes: None, interactive: true, via, generation: 0, pass: None }
+        Principal {
+            kind,
+            name: Arc::clone(name),
+            scopes: None,
+            interactive: true,
+            via,
+            generation: 0,
+            pass: None,
+            delegation: None,
+        }
     }
 
     fn by_token(&self, token: &ClientSecret) -> Result<Principal, AuthError> {
@@ -252,6 +271,7 @@ impl Authenticator {
         let principal = match claims.account.as_deref() {
             None => Principal::anonymous(),
             Some(account) => {
+                let (account, mark) = account.split_once('/').map_or((account, None), |(id, mark)| (id, Some(mark)));
                 let (kind, id) = account.split_at_checked(1).ok_or(AuthError::Invalid)?;
                 let id: u32 = id.parse().map_err(|_| AuthError::Invalid)?;
                 let found = self.parts.directory.read(|book| match kind {
@@ -266,7 +286,10 @@ impl Authenticator {
                     }
                     _ => None,
                 });
-                found.ok_or(AuthError::Invalid)?
+                let found = found.ok_or(AuthError::Invalid)?;
+                let find = |mark| self.parts.directory.read(|book| Delegation::find(book, found.kind, mark, now));
+                let delegation = mark.map(|mark| find(mark).ok_or(AuthError::Invalid)).transpose()?;
+                Principal { delegation, ..found }
             }
         };
         Ok(Principal { scopes: Some(Arc::clone(&claims.scopes)), interactive: false, ..principal })
@@ -303,6 +326,12 @@ impl Authenticator {
     /// another site all ask this, so that none of them outlives a password that changed during the request.
     fn is_unchanged(&self, principal: &Principal) -> bool {
         let (checked, now) = (principal.generation, self.parts.clock.now());
+        let lasts = |delegation: &Delegation| {
+            self.parts.directory.read(|book| Delegation::find(book, principal.kind, &delegation.mark(), now).is_some())
+        };
+        if !principal.delegation.as_ref().is_none_or(lasts) {
+            return false;
+        }
         self.parts.directory.read(|book| match principal.kind {
             PrincipalKind::Anonymous | PrincipalKind::Operator => true,
             PrincipalKind::User(id) => live_user(book, id).is_some_and(|user| user.stamp() == checked),
@@ -325,6 +354,9 @@ impl Authenticator {
             return Err(AuthError::Invalid);
         }
         let issued_at = self.parts.clock.now();
+        // A token ends with the key or trust that it was issued for.
+        let mark =
+            principal.delegation.as_ref().map(|delegation| format!("/{}", delegation.mark())).unwrap_or_default();
         let (account, generation) = self
             .parts
             .directory
@@ -332,8 +364,8 @@ impl Authenticator {
                 PrincipalKind::Anonymous => Some((None, 0)),
                 // The operator's clients act for the administrator.
                 PrincipalKind::Operator => live_user(book, USER_ADMIN).map(|user| (Some("u1".into()), user.stamp())),
-                PrincipalKind::User(id) => Some((Some(format!("u{id}").into()), principal.generation)),
-                PrincipalKind::Robot(id) => Some((Some(format!("r{id}").into()), principal.generation)),
+                PrincipalKind::User(id) => Some((Some(format!("u{id}{mark}").into()), principal.generation)),
+                PrincipalKind::Robot(id) => Some((Some(format!("r{id}{mark}").into()), principal.generation)),
             })
             .ok_or(AuthError::Invalid)?;
         // The mesh's setting can shorten a token's life, and never lengthen it.
@@ -359,11 +391,12 @@ impl Authenticator {
         self.parts.rules.token_ttl
     }
 
-    /// Begins a session of a browser for a person who showed a password; `None` for anyone else.
+    /// Begins a session of a browser for a person who showed a password or came from a provider; `None` for anyone else.
     #[must_use]
     pub fn begin_session(&self, principal: &Principal) -> Option<ClientSecret> {
         let PrincipalKind::User(id) = principal.kind else { return None };
-        if principal.via.credential != Credential::Password || !self.is_unchanged(principal) {
+        let by_password = [Credential::Password, Credential::Directory, Credential::KeptPassword, Credential::Provider];
+        if !by_password.contains(&principal.via.credential) || !self.is_unchanged(principal) {
             return None;
         }
         Some(self.sessions.begin(id, principal.generation, &*self.parts.entropy, self.parts.clock.monotonic()))
@@ -450,13 +483,13 @@ impl Authenticator {
         self.hashing(Some(turn), move || password::keep_short_secret(&secret, &*entropy)).await
     }
 
-    async fn verifier_of(&self, user: Option<&UserEntry>) -> Result<Option<Verifier>, AuthError> {
+    pub(super) async fn verifier_of(&self, user: Option<&UserEntry>) -> Result<Option<Verifier>, AuthError> {
         let Some(user) = user else { return Ok(None) };
         let Some(bytes) = self.parts.directory.verifier(user).await? else { return Ok(None) };
         postcard::from_bytes(&bytes).map(Some).map_err(|_| damaged("a password verifier").into())
     }
 
-    async fn verify(
+    pub(super) async fn verify(
         &self,
         verifier: Verifier,
         password: &ClientSecret,
@@ -488,10 +521,10 @@ pub fn robot_secret_kept(secret: &ClientSecret) -> [u8; 32] {
 }
 
 fn live_user(book: &DirectorySnapshot, id: u32) -> Option<&UserEntry> {
-    book.user_by_id(id).filter(|user| !user.is.disabled)
+    book.user_by_id(id).filter(|user| !book.is_shut_out(&user.is))
 }
 
-fn live_robot(book: &DirectorySnapshot, id: u32, now: Timestamp) -> Option<&RobotEntry> {
+pub(super) fn live_robot(book: &DirectorySnapshot, id: u32, now: Timestamp) -> Option<&RobotEntry> {
     let robot = book.robot_by_id(id)?;
     let is_of_something = robot.scope.is_none_or(|scope| book.project_of(&scope).is_some());
     let is_expired = robot.is.is.expires.is_some_and(|until| until <= now);

@@ -5,16 +5,21 @@
 //! from the book ([`DirectoryDraft`]), committed only if nothing changed meanwhile, and applied to the book before the
 //! caller gets the result: once disabling an account has succeeded, the account can't log in.
 
+mod access_keys;
 mod apart;
 mod book;
+mod confirming;
 mod contested;
 mod current;
+pub mod dn;
 mod draft;
 mod entry;
 mod expression;
 mod labelled;
+mod linking;
 mod login_at;
 mod names;
+mod outside;
 mod people;
 mod placement;
 mod presets;
@@ -24,11 +29,13 @@ mod register;
 mod robots;
 mod security;
 mod settings;
+mod sources;
 mod stored;
 mod taken_over;
 mod upstreams;
 mod verifiers;
 mod wording;
+mod workloads;
 
 #[cfg(test)]
 mod tests;
@@ -47,12 +54,15 @@ use storage::Store;
 use storage::meta::{Act, ActorOrigin, AmendOutcome, Amendment, MetaError, MetaStore};
 
 pub use book::{Contested, DirectorySnapshot, only_alike};
+pub use confirming::OutsidePerson;
 use current::CurrentSnapshot;
 pub use draft::{DirectoryDraft, IdOf};
 pub use entry::{GroupEntry, LabelEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
 pub use expression::Expression;
 pub use labelled::{Labelled, MAX_IN_PROJECT, MAX_ON_ONE};
+pub use linking::AccountLink;
 pub use login_at::SiteSelector;
+pub use outside::{DirectoryLogin, OFFLINE_SECONDS, OFFLINE_SETTING};
 pub(crate) use people::check_pattern;
 use people::verifier_name;
 pub use people::{Profile, USER_ADMIN, may_name_a_person};
@@ -62,6 +72,7 @@ pub use projects::{MERGE, NewProjectEntry, ProjectChange};
 pub use proxied::{Freshness, OF_PROXIES, ProxySettings, UPSTREAMS, kept_upstreams};
 pub use robots::{MAX_PERMISSIONS, NewRobotEntry, RobotChange};
 pub use security::SecurityEntries;
+pub use sources::{HARBOR_PROVIDER, LDAP_GROUP, LOCAL_SOURCE, OIDC_GROUP, group_key, source_kind};
 pub(crate) use stored::stored_by_id;
 pub use stored::{ItemsById, StoredItem};
 pub use taken_over::{BUILT_IN, DirectoryBeforeJoin, TakeoverReport};
@@ -266,8 +277,13 @@ impl Directory {
     }
 
     /// What the node does by itself.
-    fn own_act(&self, request: &str) -> Act {
+    pub(crate) fn own_act(&self, request: &str) -> Act {
         Act { actor: "portolan".into(), at: self.store.now(), request: request.into(), via: ActorOrigin::default() }
+    }
+
+    /// What a source does. The audit log names it as the one who changed an account; no account has a slash in its name.
+    pub(crate) fn source_act(&self, source: protocol::record::governed::SourceId) -> Act {
+        Act { actor: self.read(|book| book.source_label(source)).into(), ..self.own_act("identity") }
     }
 
     /// What a node governed, with a key for each of its projects to be made elsewhere: for what joins with what it has.

@@ -4,7 +4,8 @@
 //! [`dispatch`] authenticates the caller and obtains the permit that the route table requires, then calls the handler
 //! with that permit. Nothing here keeps state.
 
-mod ask;
+mod access_keys;
+pub(super) mod ask;
 mod audit;
 mod bundle;
 pub(in crate::http) mod changes;
@@ -20,11 +21,13 @@ mod governed;
 #[cfg(test)]
 mod harbor_operations;
 mod icons;
+mod identity;
 mod inspect;
 mod job_service;
 mod jobs;
 pub(in crate::http) mod live;
 mod mesh;
+mod oidc;
 mod overview;
 use wire as model;
 mod node;

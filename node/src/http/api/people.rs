@@ -4,8 +4,8 @@ pub(super) mod groups;
 
 use super::ask::Ask;
 use super::model::people::{
-    CliSecretReq, PasswordReq, PermissionPair, RobotsLeft, UserCreationReq, UserDisabledFlag, UserLoginAt, UserProfile,
-    UserResp, UserSearchRespItem, UserSysAdminFlag,
+    PasswordReq, PermissionPair, RobotsLeft, UserCreationReq, UserDisabledFlag, UserLoginAt, UserProfile, UserResp,
+    UserSearchRespItem, UserSysAdminFlag,
 };
 use super::model::{Hidden, time};
 use super::q::{Field, ListQuery, flag, has_piece};
@@ -38,18 +38,12 @@ pub(super) async fn delete_user(ask: &Ask<'_>) -> Result<Response, Error> {
     Ask::json(&RobotsLeft { robots })
 }
 
-pub(super) async fn set_cli_secret(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    person(ask, None)?;
-    ask.read::<CliSecretReq>().await?;
-    Err(error::precondition("local accounts have no CLI secret: use the password"))
-}
-
 /// The number of the path as ids are here; one too large is nobody's.
 pub(super) fn id(ask: &Ask<'_>, name: &str) -> Result<u32, Error> {
     Ok(u32::try_from(ask.matched.id(name)?).unwrap_or(u32::MAX))
 }
 
-fn person(ask: &Ask<'_>, permission: Option<Permission>) -> Result<PersonPermit, Error> {
+pub(super) fn person(ask: &Ask<'_>, permission: Option<Permission>) -> Result<PersonPermit, Error> {
     let permit = ask.call.gate().permit_person(ask.principal(), id(ask, "user_id")?, permission);
     permit.map_err(|denied| super::ask::refused_by_system(ask.call, denied))
 }
@@ -59,7 +53,7 @@ fn found(ask: &Ask<'_>, permit: &PersonPermit) -> Result<UserEntry, Error> {
     user.ok_or_else(|| error::not_found("user"))
 }
 
-fn asker<'a>(ask: &'a Ask<'_>) -> RequestOrigin<'a> {
+pub(super) fn asker<'a>(ask: &'a Ask<'_>) -> RequestOrigin<'a> {
     RequestOrigin { auth: ask.call.authenticator(), party: ask.call.party(), request: &ask.call.id }
 }
 
@@ -76,10 +70,11 @@ fn shown(ask: &Ask<'_>, user: &UserEntry) -> UserResp {
         user_id: user.is.id.into(),
         username: user.name.to_string(),
         sysadmin_flag: user.is.administrator,
-        admin_role_in_auth: false,
+        admin_role_in_auth: user.is.outside.as_ref().is_some_and(|outside| outside.administrator),
         disabled: user.is.disabled,
         login_at: login_at.unwrap_or_default(),
-        oidc_user_meta: None,
+        oidc_user_meta: ask.visible(|directory| directory.oidc_user(user)),
+        identity: ask.visible(|directory| directory.identity(user)),
         creation_time: time(user.is.created),
         update_time: time(user.is.updated),
     }

@@ -151,6 +151,16 @@ pub enum Credential {
     Socket,
     /// The word of another site.
     Site,
+    /// A password that an LDAP directory accepted.
+    Directory,
+    /// A password of a directory's person, checked by the kept verifier while the directory was away.
+    KeptPassword,
+    /// A person's access key.
+    AccessKey,
+    /// The token of a CI job or of a service account.
+    Workload,
+    /// A log-in at an `OpenID` Connect provider.
+    Provider,
 }
 
 /// A project: the unit of ownership and policy.
