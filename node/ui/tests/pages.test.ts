@@ -3,7 +3,7 @@ import { createServer } from 'node:http';
 import { expect, open, settled, test } from './kit';
 import { violations } from './kit/axe';
 import { crawl, ROUTES } from './kit/crawl';
-import { addReplication, addSecurity, makeSample } from './kit/sample';
+import { addIdentity, addReplication, addSecurity, makeSample } from './kit/sample';
 
 const MARKUP = `<img src=x id=planted><b onclick=alert(1)>"'</td><script id=planted>alert(1)</script>{{7*7}}`;
 
@@ -15,6 +15,7 @@ const STARTS = [
   '/images/shop/till@1.5',
   '/images/shop/tools/scale@2.0',
   '/projects/hub',
+  '/search?q=till',
   ...['findings', 'gates', 'signers'].map((tab) => `/projects/release?tab=${tab}`),
   '/projects/release/dry-run',
   '/images/release/kiosk?tab=artifacts',
@@ -30,6 +31,7 @@ test('every page opens by its address, is accessible, fits a phone, and shows ma
   const sample = await makeSample(nodes, MARKUP);
   await addReplication(sample, MARKUP);
   await addSecurity(sample, MARKUP);
+  await addIdentity(sample, MARKUP);
   const { office } = sample;
 
   // An upstream and a job that put markup into their errors.
@@ -77,6 +79,14 @@ test('dialogs and the sign-in form are accessible', async ({ page, sample }) => 
     ['/security?tab=signers', 'Add a signer'],
     ['/security?tab=scanners', 'Add a scanner'],
     ['/projects/shop?tab=gates', 'New exception'],
+    ['/projects/shop?tab=retention', 'New retention rule'],
+    ['/projects/shop?tab=webhooks', 'New webhook'],
+    ['/security?tab=gates', 'Edit the allowlist'],
+    ['/identity', 'Add a directory'],
+    ['/identity', 'Add a provider'],
+    ['/identity?tab=workloads', 'Add a workload trust'],
+    ['/users?tab=groups', 'Roles of'],
+    ['/account', 'New access key'],
     ['/robots', /^(New|Create).* robot/],
   ] as const) {
     await open(page, sample.office, path);

@@ -2,6 +2,7 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, open, test } from './kit';
+import { violations } from './kit/axe';
 import { pushImage } from './kit/images';
 
 test('a webhook is created, fails, recovers, shows its log and is deleted', async ({ page, sample: { office } }) => {
@@ -30,7 +31,8 @@ test('a webhook is created, fails, recovers, shows its log and is deleted', asyn
   await pushImage(office, 'hooks/app:1');
   await expect(main.getByRole('row', { name: /deploy.*Failing.*1 event waits.*answered 503/ })).toBeVisible();
   await main.getByRole('button', { name: 'Deliveries of deploy' }).click();
-  await expect(main.getByRole('row', { name: /hooks\/app:1.*Is tried again/ })).toBeVisible();
+  await expect(main.getByRole('row', { name: /hooks\/app:1.*Retrying/ })).toBeVisible();
+  expect(await violations(page)).toEqual([]);
 
   // An edit keeps the secret, and ends the pause.
   status = 200;
@@ -39,7 +41,7 @@ test('a webhook is created, fails, recovers, shows its log and is deleted', asyn
   await dialog.getByRole('button', { name: 'Save' }).click();
   await expect(main.getByRole('row', { name: /hooks\/app:1.*Delivered/ })).toBeVisible();
   expect(new Set(headers)).toEqual(new Set(['Bearer 4711']));
-  await main.getByRole('button', { name: 'Delivery 1' }).click();
+  await main.getByRole('button', { name: 'Details of delivery 1' }).click();
   await expect(dialog).toContainText('attempt 1: the receiver answered 503');
   await expect(dialog).toContainText('"repo_full_name": "hooks/app"');
   await page.keyboard.press('Escape');
@@ -48,4 +50,16 @@ test('a webhook is created, fails, recovers, shows its log and is deleted', asyn
   await dialog.getByRole('button', { name: 'Delete' }).click();
   await expect(main.getByText('This project has no webhooks yet.')).toBeVisible();
   receiver.close();
+});
+
+test('the settings tell whether webhooks work, also before the first one exists', async ({ page, nodes }) => {
+  const site = await nodes.first();
+  const sends = page.getByLabel('Send the events of webhooks');
+  await open(page, site, '/settings');
+  await expect(sends).toBeChecked();
+  await sends.uncheck();
+  await page.getByRole('button', { name: 'Save' }).click();
+  await expect.poll(async () => (await site.api('GET', '/systeminfo')).notification_enable).toBe(false);
+  await open(page, site, '/settings');
+  await expect(sends).not.toBeChecked();
 });
