@@ -41,10 +41,15 @@ fn standing(user: &UserEntry) -> [u8; 32] {
 impl Authenticator {
     /// Has evidence checked by an authority, which may be this site. On success the account is up to date here, and the person
     /// may log in at this site. Other authorities are given up after `patience`.
-    pub(super) async fn present(&self, evidence: &Evidence, patience: Duration) -> Result<UserEntry, LoginFailure> {
+    pub(super) async fn present(
+        &self,
+        evidence: &Evidence,
+        party: Option<IpAddr>,
+        patience: Duration,
+    ) -> Result<UserEntry, LoginFailure> {
         let (reach, clock) = (self.reach()?, &self.parts.clock);
         let until = clock.monotonic() + patience;
-        let here = if self.parts.directory.may_govern() { Some(self.check_here(evidence).await) } else { None };
+        let here = if self.parts.directory.may_govern() { Some(self.check_here(evidence, party).await) } else { None };
         let user = match here {
             Some(Ok(user)) => user,
             Some(Err(refusal @ LoginFailure::Refused(_))) => return Err(refusal),
@@ -65,9 +70,9 @@ impl Authenticator {
 
     /// A check limits its own wait for the source. Writing the outcome has more time, so that a slow disk does not turn a
     /// refusal into no answer.
-    async fn check_here(&self, evidence: &Evidence) -> Result<UserEntry, LoginFailure> {
+    async fn check_here(&self, evidence: &Evidence, party: Option<IpAddr>) -> Result<UserEntry, LoginFailure> {
         tokio::select! {
-            outcome = Box::pin(self.check_evidence(evidence)) => outcome,
+            outcome = Box::pin(self.check_evidence(evidence, party)) => outcome,
             () = self.parts.clock.sleep(DIRECTORY_PATIENCE + WRITING) => {
                 Err(LoginFailure::Unavailable("the check did not end in time".into()))
             }
@@ -139,7 +144,7 @@ impl Authenticator {
         let (name, begun) = (login.to_lowercase(), self.parts.clock.monotonic());
         let turn = self.failures().begin(&name, party, begun);
         turn.map_err(|_| LoginFailure::Unavailable("too many log-ins with this name failed".into()))?;
-        let outcome = self.check_here(evidence).await;
+        let outcome = self.check_here(evidence, party).await;
         if !matches!(outcome, Err(LoginFailure::Refused(_))) {
             self.failures().take_back(&name, party, begun);
         }

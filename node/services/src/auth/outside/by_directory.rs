@@ -1,8 +1,9 @@
 //! A log-in with the password of a directory: who is asked, and when the kept verifier counts instead. No state of its own.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
+use ground::workers::places::Party;
 use protocol::record::governed::{LdapDirectory, SourceId, SourceRefusal};
 use protocol::roster::Roster as _;
 use storage::meta::Credential;
@@ -61,7 +62,7 @@ impl Authenticator {
         let begun = self.parts.clock.monotonic();
         let kept = async || self.is_kept_password(login.user.as_ref(), password, party).await;
         let by_verifier = || login.user.clone().map(|user| (user, Credential::KeptPassword));
-        let nearby = Box::pin(self.ask_own_directory(login, password)).await;
+        let nearby = Box::pin(self.ask_own_directory(login, password, party)).await;
         let by_nearby = match &nearby {
             Some((source, DirectoryAnswer::Accepted(person))) => self.welcome_account(*source, &person.subject),
             // A refusal of the kept password goes on to an authority, which ends it everywhere.
@@ -84,9 +85,15 @@ impl Authenticator {
         let evidence = Evidence::Password { directory, login: name, password: password.reveal().into() };
         let has_fallback = nearby.is_some() || login.user.as_ref().is_some_and(|user| user.is.verifier.is_some());
         let patience = if has_fallback || is_silent { DIRECTORY_PATIENCE } else { FIRST_PATIENCE };
-        let outcome =
-            self.present(&evidence, patience.saturating_sub(self.parts.clock.monotonic().saturating_sub(begun))).await;
-        self.note_answer(directory, begun, !matches!(outcome, Err(LoginFailure::Unavailable(_))));
+        let outcome = self
+            .present(&evidence, party, patience.saturating_sub(self.parts.clock.monotonic().saturating_sub(begun)))
+            .await;
+        // Invented names that wait in vain must not make kept passwords count.
+        self.note_answer(
+            directory.filter(|_| login.user.is_some()),
+            begun,
+            !matches!(outcome, Err(LoginFailure::Unavailable(_))),
+        );
         match outcome {
             Ok(user) => Ok(Some((user, Credential::Directory))),
             Err(LoginFailure::Refused(why)) => {
@@ -122,11 +129,12 @@ impl Authenticator {
         &self,
         login: &DirectoryLogin,
         password: &ClientSecret,
+        party: Option<IpAddr>,
     ) -> Option<(SourceId, DirectoryAnswer)> {
         // A first log-in needs an authority anyway.
         let directory = login.directory.filter(|_| login.user.is_some() && !self.parts.directory.may_govern())?;
         tokio::select! {
-            answer = self.ask_directories(Some(directory), &login.login, password) => {
+            answer = self.ask_directories(Some(directory), &login.login, password, party) => {
                 answer.ok().map(|(directory, answer)| (SourceId::Ldap(directory.id), answer))
             }
             () = self.parts.clock.sleep(DIRECTORY_PATIENCE / 2) => None,
@@ -172,6 +180,7 @@ impl Authenticator {
         only: Option<u32>,
         login: &str,
         password: &ClientSecret,
+        party: Option<IpAddr>,
     ) -> Result<(LdapDirectory, DirectoryAnswer), LoginFailure> {
         let is_meant = |directory: &&LdapDirectory| !directory.disabled && only.is_none_or(|id| id == directory.id);
         let mut all: Vec<_> =
@@ -179,7 +188,13 @@ impl Authenticator {
         // One that is down must not use up the time of the others.
         all.sort_by_key(|directory| self.directory_contact(directory.id).failure.is_some());
         let patience = DIRECTORY_PATIENCE.mul_f32(if all.len() > 1 { 0.45 } else { 0.95 });
-        let _turn = self.reach()?.contacts.turns.acquire().await;
+        let has_account = only.is_some_and(|id| {
+            self.parts.directory.read(|book| book.people_called(SourceId::Ldap(id), login).next().is_some())
+        });
+        let contacts = &self.reach()?.contacts;
+        let places = if has_account { &contacts.known_names } else { &contacts.new_names };
+        let turn = places.take(Party::Address(party.unwrap_or(IpAddr::V6(Ipv6Addr::UNSPECIFIED)))).await;
+        let _turn = turn.map_err(|full| LoginFailure::Unavailable(full.to_string()))?;
         let (mut unknown, mut failure) = (None, None);
         for directory in all {
             let Some(secret) = self.search_password(&directory).await else {
@@ -206,9 +221,10 @@ impl Authenticator {
         only: Option<u32>,
         login: &str,
         password: &ClientSecret,
+        party: Option<IpAddr>,
     ) -> Result<UserEntry, LoginFailure> {
         let (directory, answer) = tokio::select! {
-            answer = Box::pin(self.ask_directories(only, login, password)) => answer?,
+            answer = Box::pin(self.ask_directories(only, login, password, party)) => answer?,
             () = self.parts.clock.sleep(DIRECTORY_PATIENCE) => {
                 return Err(LoginFailure::Unavailable("the directory did not answer within 2 s".into()));
             }

@@ -4,18 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ground::workers::places::{WorkLimits, WorkSlots};
 use protocol::Timestamp;
 use protocol::record::governed::LdapDirectory;
 use rustls::ClientConfig;
 use storage::secrets::SecretSlot;
-use tokio::sync::Semaphore;
 
 use crate::auth::ldap::{LdapAccess, LdapFailure, LdapServer, LdapSession, LdapTransport};
 use crate::auth::{Authenticator, ClientSecret};
 use crate::proxy::Trust;
 
-/// The most log-ins that ask directories at the same time.
-const AT_ONCE: usize = 32;
+/// The log-ins of people with an account that ask directories at the same time.
+const KNOWN_NAMES: WorkLimits = WorkLimits { places: 32, places_each: 16, waiting: 1024, waiting_each: 256 };
+/// The same for other names. Anybody can invent those without limit, so they have a line of their own.
+const NEW_NAMES: WorkLimits = WorkLimits { places: 16, places_each: 8, waiting: 1024, waiting_each: 256 };
 /// Accounts are written under one of so many locks.
 const LOCKS: usize = 16;
 
@@ -36,7 +38,8 @@ pub struct DirectoryContact {
 #[derive(Debug)]
 pub(super) struct Contacts {
     directories: Mutex<BTreeMap<u32, DirectoryContact>>,
-    pub(super) turns: Semaphore,
+    pub(super) known_names: WorkSlots,
+    pub(super) new_names: WorkSlots,
     /// Two first log-ins of one person must not each make a verifier: the second would end the first.
     pub(super) writing: [tokio::sync::Mutex<()>; LOCKS],
     /// When a log-in last got no answer, by the monotonic clock, and whether it had to wait for that. By directory; `None` is
@@ -47,7 +50,8 @@ pub(super) struct Contacts {
 impl Default for Contacts {
     fn default() -> Self {
         let (directories, writing, unanswered) = Default::default();
-        Self { directories, turns: Semaphore::new(AT_ONCE), writing, unanswered }
+        let (known_names, new_names) = (WorkSlots::new(KNOWN_NAMES), WorkSlots::new(NEW_NAMES));
+        Self { directories, known_names, new_names, writing, unanswered }
     }
 }
 

@@ -9,6 +9,7 @@ mod by_directory;
 mod contact;
 mod refresh;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -100,9 +101,9 @@ impl Authenticator {
     }
 
     /// Checks evidence with its source, and writes what follows from it. Only an authority gets here.
-    async fn check_evidence(&self, evidence: &Evidence) -> Result<UserEntry, LoginFailure> {
+    async fn check_evidence(&self, evidence: &Evidence, party: Option<IpAddr>) -> Result<UserEntry, LoginFailure> {
         let Evidence::Password { directory, login, password } = evidence;
-        Box::pin(self.check_with_directory(*directory, login, &ClientSecret::new(password))).await
+        Box::pin(self.check_with_directory(*directory, login, &ClientSecret::new(password), party)).await
     }
 
     /// Creates or updates the account of a person whom their source accepts now.
