@@ -28,6 +28,8 @@ pub(super) fn providers(node: &Connection) -> Vec<String> {
 
 /// Logs in at a provider, and returns the new key.
 pub(super) fn run(session: &mut Session<'_>, node: &Connection, provider: &str) -> Result<AccessKeyCreated, Failure> {
+    // Other commands show and take the name with its kind.
+    let provider = provider.strip_prefix("oidc/").unwrap_or(provider);
     let known = providers(node);
     if !known.iter().any(|name| name.eq_ignore_ascii_case(provider)) {
         let next = if known.is_empty() {

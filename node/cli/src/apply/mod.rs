@@ -54,6 +54,9 @@ impl Apply {
         let connection = session.connection()?;
         let steps = plan::plan(&node::current(&connection, &desired)?, &desired, self.prune);
         needed::check(&connection, &desired, &steps)?;
+        for warning in steps.iter().filter_map(plan::missing_secret) {
+            session.terminal.warn(&warning);
+        }
         if self.dry_run || is_empty(&steps) {
             session.terminal.answer(&plan::text(&steps), &json!({ "plan": plan::data(&steps), "shown_once": [] }))?;
             return Ok(Exit::Ok);

@@ -212,6 +212,40 @@ pub(super) fn text(steps: &[Step]) -> String {
     out
 }
 
+/// Says so if a step leaves a directory or a provider without its secret, which no file holds.
+pub(super) fn missing_secret(Step { key, act }: &Step) -> Option<String> {
+    let Kind::RightsItem(spec) = key.kind else {
+        return None;
+    };
+    let is_directory = spec.record == RecordKind::LDAP_DIRECTORY;
+    // A node keeps a secret only while it goes to the same place.
+    let (secret, flag, place) = if is_directory {
+        (
+            "search password",
+            "bind-password-file",
+            ["servers", "referral_servers", "bind_dn", "plain", "insecure"].as_slice(),
+        )
+    } else if spec.record == RecordKind::OIDC_PROVIDER {
+        ("client secret", "client-secret-file", ["issuer", "client_id", "insecure"].as_slice())
+    } else {
+        return None;
+    };
+    let bare = |value: &Value| value.as_str().map(|text| text.trim_end_matches('/').to_owned());
+    let moves = |Change { field, from, to }: &Change| {
+        place.contains(&field.as_str()) && (field != "issuer" || bare(from) != bare(to))
+    };
+    let (is_missing, cause) = match act {
+        Act::Create(fields) if is_directory => {
+            (fields.get("bind_dn").and_then(Value::as_str).is_some_and(|dn| !dn.is_empty()), "needs its")
+        }
+        Act::Create(fields) => (fields.get("public_client").and_then(Value::as_bool) != Some(true), "needs its"),
+        Act::Change(changes) => (changes.iter().any(moves), "loses any saved"),
+        Act::Leave | Act::Delete => return None,
+    };
+    let edit = format!("portolan identity {} edit {} --{flag} FILE", spec.word(), key.name);
+    is_missing.then(|| format!("{key} {cause} {secret}. Enter it afterwards: {edit}"))
+}
+
 /// A value of the plan, a quota with its unit.
 fn shown(field: &str, value: &Value) -> String {
     value.as_i64().filter(|_| field == "quota").map_or_else(|| value.to_string(), quota::shown)
@@ -303,6 +337,24 @@ mod tests {
         let kept = plan(&current, &desired, false);
         assert!(kept.iter().all(|step| step.act != Act::Delete), "nothing goes without --prune");
         assert_eq!(data(&kept)[0]["fields"]["public"]["to"], "true");
+    }
+
+    #[test]
+    fn a_source_that_is_left_without_its_secret_is_named() {
+        use services::registry::governed::{LdapDirectoryKind, OidcProviderKind};
+        let said = |spec, act| missing_secret(&Step { key: key(Kind::of(spec, false), None, "corp"), act });
+        let change = |field: &str, from: &str, to: &str| {
+            Act::Change(vec![Change { field: field.into(), from: json!(from), to: json!(to) }])
+        };
+        let (directory, provider) = (LdapDirectoryKind::SPEC, OidcProviderKind::SPEC);
+        let new = said(directory, Act::Create(fields(&[("bind_dn", json!("cn=reader"))]))).unwrap();
+        assert!(new.ends_with("portolan identity directory edit corp --bind-password-file FILE"), "{new}");
+        assert_eq!(said(directory, Act::Create(Fields::new())), None);
+        assert!(said(directory, change("bind_dn", "cn=a", "cn=b")).is_some());
+        assert_eq!(said(directory, change("base_dn", "dc=a", "dc=b")), None);
+        assert!(said(provider, Act::Create(Fields::new())).is_some());
+        assert!(said(provider, change("issuer", "https://a", "https://b")).is_some());
+        assert_eq!(said(provider, change("issuer", "https://a/", "https://a")), None);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use wire::request_body;
 
 use super::{means_source, sources};
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::{Code, Failure};
 use crate::plain::line;
 use crate::transport::API;
 use crate::typed::{Field, listing, yes_no};
@@ -52,7 +52,14 @@ impl IdentityTestArgs {
         let password = match (&username, self.password_stdin, self.ask_password) {
             (Some(_), true, _) => Some(secret::first_line(std::io::stdin().lock())?),
             (Some(name), false, true) => Some(secret::ask(&format!("Password of {}: ", line(name)))?),
-            (None, ..) | (_, false, false) => None,
+            (_, false, false) => None,
+            (None, ..) => {
+                let failure = Failure::new(
+                    Code::Usage,
+                    format!("{} is a source, and only a person has a password", line(&self.name)),
+                );
+                return Err(failure.next(format!("portolan identity test {} PERSON --ask-password", line(&self.name))));
+            }
         };
         let request = IdentityTestReq { source, username, password: password.map(|password| password.reveal().into()) };
         let path = format!("{API}/identity/test");
