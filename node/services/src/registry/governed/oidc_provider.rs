@@ -47,7 +47,7 @@ const FIELDS: &[FieldSpec] = &[
     FieldSpec::new("client_secret", Secret, "File with the client secret, kept on this node only")
         .flag("client-secret-file"),
     FieldSpec::new("public_client", Switch, "The client has no secret").flag("public-client"),
-    FieldSpec::new("certificates", TextFile, "PEM file with further certificates to trust").flag("certificates-file"),
+    FieldSpec::new("certificates", TextFile, "PEM file with further certificates to trust"),
     FieldSpec::new("insecure", Switch, "Do not verify the provider's certificate, and allow http://"),
     FieldSpec::new(
         "scopes",

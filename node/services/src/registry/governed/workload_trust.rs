@@ -36,8 +36,7 @@ const FIELDS: &[FieldSpec] = &[
     FieldSpec::new("robot", Text("ROBOT"), "Robot that a token logs in as: NAME or PROJECT+NAME").required(),
     FieldSpec::new("keys", TextFile, "File with the issuer's key set (JWKS). Default: authorities fetch it")
         .flag("keys-file"),
-    FieldSpec::new("certificates", TextFile, "PEM file with further certificates to trust for that fetch")
-        .flag("certificates-file"),
+    FieldSpec::new("certificates", TextFile, "PEM file with further certificates to trust for that fetch"),
     FieldSpec::new("description", Text("TEXT"), "Description"),
     FieldSpec::new("disabled", Switch, "Refuse its tokens"),
 ];
