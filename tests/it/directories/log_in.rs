@@ -143,6 +143,7 @@ fn no_password_goes_to_a_server_that_is_not_proven() {
         assert_eq!(account(&node, "ada", ADA), None);
     }
     assert_eq!(run(&node, "identity list")[0]["has_problem"], true);
+    assert!(node.cli(&["doctor"]).everything().contains("portolan identity test ldap/corp"));
     // Weaker encryption needs the search password again.
     edit("--insecure");
     assert!(refused(&node, "identity test corp").1.contains("no password for the search account"));

@@ -110,6 +110,7 @@ pub fn all(facts: &Facts) -> Vec<Check> {
     let limits = facts.mesh.iter().flat_map(|mesh| &mesh.sites).filter_map(super::record_limits::check);
     let limits = limits.chain(facts.node.iter().flat_map(|status| crate::scan::checks(status, facts.now)));
     let limits = limits.chain(facts.falling_back.iter().map(super::fallback::check));
+    let limits = limits.chain(facts.failing_sources.iter().map(super::sources::check));
     if let Some(url) = &facts.login {
         // The disk and the ports of this machine say nothing about that node.
         let remote: [fn(&Facts) -> Check; 8] = [config, ballast, node, ready, health, other_sites, authorities, grant];

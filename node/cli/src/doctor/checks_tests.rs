@@ -33,6 +33,7 @@ fn sound() -> Facts {
         now: NOW,
         open_files: Some(65_536),
         falling_back: Vec::new(),
+        failing_sources: Vec::new(),
         password_files: Vec::new(),
     }
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use protocol::Timestamp;
 use protocol::seam::Space;
+use wire::identity::IdentitySourceResp;
 use wire::node::NodeStatus;
 use wire::sites::MeshOverview;
 
@@ -80,6 +81,8 @@ pub struct Facts {
     pub password_files: Vec<PathBuf>,
     /// Runtimes of this machine that get from a public registry what the node refuses.
     pub falling_back: Vec<&'static str>,
+    /// Directories and providers that the node can't ask.
+    pub failing_sources: Vec<IdentitySourceResp>,
 }
 
 /// Gathers them.
@@ -104,7 +107,9 @@ pub(crate) fn gather(session: &Session<'_>) -> Facts {
     let directory = directory(&data);
     let there = matches!(directory, Directory::Present { .. });
     let (node, ready) = connection.as_ref().map_or_else(|failure| (Err(failure.clone()), None), node);
-    let falling_back = connection.as_ref().ok().filter(|_| node.is_ok()).map(super::fallback::look).unwrap_or_default();
+    let answering = connection.as_ref().ok().filter(|_| node.is_ok());
+    let falling_back = answering.map(super::fallback::look).unwrap_or_default();
+    let failing_sources = answering.map(super::sources::look).unwrap_or_default();
     let mesh = connection.and_then(|connection| overview(&connection)).ok().map(|mesh| mesh.typed);
     let mountinfo = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let file_system = &*session.host.file_system;
@@ -124,6 +129,7 @@ pub(crate) fn gather(session: &Session<'_>) -> Facts {
         open_files: rustix::process::getrlimit(rustix::process::Resource::Nofile).current,
         password_files: password_files(&data),
         falling_back,
+        failing_sources,
         config,
     }
 }

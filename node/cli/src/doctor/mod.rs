@@ -9,6 +9,7 @@ pub mod mounts;
 pub mod port;
 pub mod probe;
 mod record_limits;
+mod sources;
 
 use serde_json::json;
 

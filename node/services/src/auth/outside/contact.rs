@@ -30,6 +30,8 @@ pub struct DirectoryContact {
     pub failure: Option<String>,
     /// When it last read all people of the directory.
     pub refreshed: Option<Timestamp>,
+    /// Why the last refresh failed. A log-in that connects does not change this.
+    pub refresh_failure: Option<String>,
     server: Option<LdapServer>,
     /// The TLS configuration, with the settings that it was made from.
     tls: Option<((String, bool), Arc<ClientConfig>)>,

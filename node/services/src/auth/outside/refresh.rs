@@ -135,8 +135,8 @@ impl Authenticator {
         match &outcome {
             // Without people the directory was not asked.
             Ok(outcome) if *outcome == RefreshOutcome::default() => {}
-            Ok(_) => contact.refreshed = Some(self.parts.clock.now()),
-            Err(failure) => contact.failure = Some(failure.to_string()),
+            Ok(_) => (contact.refreshed, contact.refresh_failure) = (Some(self.parts.clock.now()), None),
+            Err(failure) => contact.refresh_failure = Some(format!("the last refresh failed: {failure}")),
         }
         outcome
     }

@@ -17,6 +17,7 @@ use crate::policy::Resource;
 use crate::registry::Registry;
 use crate::registry::oidc::issuer::{check_certificates, check_issuer_url};
 use crate::registry::oidc::person::group_filter;
+use crate::registry::oidc::refresh::period as refresh_period;
 
 /// The most administrator groups, and the most further parameters.
 const MAX_LISTED: usize = 32;
@@ -144,7 +145,7 @@ impl GovernedResource for OidcProviderKind {
         _: Option<u32>,
     ) -> Result<Self::Answer, DirectoryError> {
         let has_secret = registry.client_secret(provider).await?.is_some();
-        let provider = provider.clone();
+        let (refresh, provider) = (show_period(refresh_period(provider).as_secs()), provider.clone());
         Ok(OidcProviderInfo {
             people: registry.directory.read(|book| book.people_of(SourceId::Oidc(provider.id)).count()) as u64,
             id: provider.id,
@@ -163,7 +164,7 @@ impl GovernedResource for OidcProviderKind {
             admin_groups: provider.admin_groups,
             parameters: provider.parameters,
             logout: provider.logout,
-            refresh: show_period(provider.refresh),
+            refresh,
             disabled: provider.disabled,
             creation_time: wire::time(provider.created),
             update_time: wire::time(provider.updated),

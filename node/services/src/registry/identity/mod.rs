@@ -73,13 +73,14 @@ impl Registry {
             if let Some(directory) = self.directory_of(source).filter(|directory| !directory.disabled) {
                 let contact = auth.directory_contact(directory.id);
                 shown.refresh_time = contact.refreshed.map(|at| wire::Time::at(Duration::from_millis(at.0)));
-                (shown.has_problem, shown.state) = match (auth.search_password(&directory).await, contact.failure) {
-                    (None, _) if self.directory.may_govern() => (true, lacks_password(&directory)),
-                    (None, _) => (false, "asked through an authority".into()),
-                    (Some(_), Some(why)) => (true, why),
-                    (Some(_), None) if contact.tried.is_some() => (false, "answers".into()),
-                    (Some(_), None) => (false, "not asked yet".into()),
-                };
+                (shown.has_problem, shown.state) =
+                    match (auth.search_password(&directory).await, contact.failure.or(contact.refresh_failure)) {
+                        (None, _) if self.directory.may_govern() => (true, lacks_password(&directory)),
+                        (None, _) => (false, "asked through an authority".into()),
+                        (Some(_), Some(why)) => (true, why),
+                        (Some(_), None) if contact.tried.is_some() => (false, "answers".into()),
+                        (Some(_), None) => (false, "not asked yet".into()),
+                    };
             }
             if let (SourceId::Oidc(id), false) = (source, shown.disabled) {
                 (shown.has_problem, shown.state) = self.provider_state(id).await;

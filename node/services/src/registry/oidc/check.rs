@@ -145,7 +145,7 @@ impl Registry {
     }
 }
 
-const NO_SECRET: &str = "this site is no authority with the client secret, so it hands log-ins to one. An authority gets the \
+const NO_SECRET: &str = "this site lacks the client secret, so log-ins need an authority that has it. An authority gets the \
                          secret by `portolan identity provider edit NAME --client-secret-file FILE`";
 const NO_TOKEN: &str = "this site has no refresh token. Unless another authority has one, groups change only at a log-in, and \
                         keys work for the offline period after it. Allow the scope offline_access; some providers also \

@@ -9,7 +9,7 @@ mod flow;
 pub(super) mod harbor;
 pub(super) mod issuer;
 pub(super) mod person;
-mod refresh;
+pub(super) mod refresh;
 mod relay;
 mod steps;
 

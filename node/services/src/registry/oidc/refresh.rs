@@ -97,7 +97,7 @@ fn bound_slot(provider: &OidcProvider, user: u32) -> SecretSlot {
     slot((provider.id, user)).bound_to(format!("token of {user} for {issuer} as {}", provider.client_id))
 }
 
-pub(super) fn period(provider: &OidcProvider) -> Duration {
+pub(in crate::registry) fn period(provider: &OidcProvider) -> Duration {
     if provider.refresh == 0 { EVERY } else { Duration::from_secs(provider.refresh) }
 }
 
