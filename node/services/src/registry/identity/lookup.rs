@@ -192,10 +192,10 @@ impl Registry {
         let is_administrator = self.directory.read(|book| rights::is_administrator(book, permit.holder()));
         match Box::pin(self.import_member(permit, auth, who, request)).await {
             // The reason names the directory's servers and accounts, and anybody can have a project.
-            Err(IdentityError::Unavailable(why)) if !is_administrator => {
+            Err(SourceRequestError::Unavailable(why)) if !is_administrator => {
                 tracing::info!(why, "a new member can't be looked up in a directory");
                 let told = "this name is not known here, and a directory that may know it can't be asked now";
-                Err(IdentityError::Unavailable(told.into()))
+                Err(SourceRequestError::Unavailable(told.into()))
             }
             outcome => outcome,
         }
@@ -207,7 +207,7 @@ impl Registry {
         auth: &Authenticator,
         who: MemberSelector,
         request: &Arc<str>,
-    ) -> Result<MemberSelector, IdentityError> {
+    ) -> Result<MemberSelector, SourceRequestError> {
         if let MemberSelector::UserNamed(name) = &who {
             let name = self.import_person(permit.actor(), auth, name, request).await?;
             return Ok(name.map_or(who, MemberSelector::UserNamed));
