@@ -51,9 +51,12 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "listConflicts",
     "getMesh",
     "listLinks",
+    "listLoginProviders",
     "listPending",
     "showMigration",
     "pingSite",
+    "searchLdapGroup",
+    "searchLdapUser",
     "getOpenapi",
     // It names projects only for a site that is limited to some: see `tests/it/mesh/console.rs`.
     "listSiteProjects",
