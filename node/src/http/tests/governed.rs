@@ -96,7 +96,9 @@ fn the_fields_of_commands_are_those_of_requests_and_answers() {
             request.as_object().unwrap().iter().filter(|(_, schema)| !schema.to_string().contains("deprecated"));
         let mut keys: Vec<_> = obeyed.map(|(key, _)| key.as_str()).collect();
         // `targets` is Harbor's form of other fields of a webhook.
-        keys.retain(|key| !["id", "name", "scope", "project_id", "targets"].contains(key));
+        keys.retain(|key| !["id", "name", "project_id", "targets"].contains(key));
+        // Only a directory's `scope` is a setting. Elsewhere it says where an item lives.
+        keys.retain(|key| *key != "scope" || spec.record == RecordKind::LDAP_DIRECTORY);
         if spec.record == RecordKind::REPLICATION_RULE {
             // Harbor's forms of what the short fields say.
             let long =
@@ -114,7 +116,8 @@ fn the_fields_of_commands_are_those_of_requests_and_answers() {
 fn every_record_kind_without_code_of_its_own_is_in_the_list() {
     for kind in RecordKind::ALL.iter().copied() {
         let is_listed = GOVERNED_KINDS.iter().any(|spec| spec.record == kind);
-        let has_own_code = GovernedKind::of(kind) != GovernedKind::Item(kind) || kind == RecordKind::ACCESS_KEY;
+        let has_own_code = GovernedKind::of(kind) != GovernedKind::Item(kind)
+            || [RecordKind::ACCESS_KEY, RecordKind::CONFIRMATION].contains(&kind);
         assert_eq!(is_governed(kind), is_listed || has_own_code, "{kind}");
     }
 }
