@@ -29,6 +29,7 @@ pub use access_key::{AccessKey, AccessKeyId, KeyAccess};
 pub use label::{Label, LabelAssignment, LabelAssignmentKey};
 pub use ldap_directory::{LdapDirectory, LdapScope};
 pub use member::{Entity, Member, MemberKey};
+pub use oidc_provider::OidcProvider;
 pub use outside::{OutsideAccount, OutsideGroup, OutsideGroupKey, PersonConfirmation, SourceId, SourceRefusal};
 pub use particulars::{Particulars, ParticularsKey};
 pub use placement_policy::{PlacementMode, PlacementPolicy};
@@ -44,6 +45,7 @@ pub use trust_entry::{TrustEntry, TrustKind, TrustPurpose};
 pub use upstream::{ObservedTag, Upstream, UpstreamLimits};
 pub use user::{Group, User, commitment};
 pub use webhook::{Webhook, WebhookFormat};
+pub use workload_trust::{IssuerKeys, WorkloadTrust};
 
 #[cfg(test)]
 mod tests {
@@ -104,5 +106,3 @@ mod tests {
         }
     }
 }
-pub use oidc_provider::OidcProvider;
-pub use workload_trust::{IssuerKeys, WorkloadTrust};

@@ -31,6 +31,7 @@ pub(crate) struct Receiver {
 
 impl Receiver {
     /// One that this node may reach.
+    #[expect(clippy::disallowed_methods, reason = "a server of the test runs on a thread beside it")]
     pub(crate) fn for_node(node: &TestNode) -> Self {
         node.cli(&["settings", "set", "webhook_allowed_networks=127.0.0.1"]).expect_success();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -64,8 +64,8 @@ fn a_setting_that_nothing_obeys_is_refused() {
     let admin = node.admin();
     for (name, value) in [
         ("scan_all_policy", json!({"type": "daily", "parameter": {"daily_time": 3600}})),
-        ("auth_mode", json!("oidc_auth")),
-        ("oidc_client_secret", json!("secret")),
+        ("auth_mode", json!("uaa_auth")),
+        ("uaa_client_secret", json!("secret")),
         ("uaa_endpoint", json!("https://uaa.example")),
     ] {
         assert!(api(&admin, "PUT", "/configurations", &json!({name: value})).expect(400).text().contains(name));

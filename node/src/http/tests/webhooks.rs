@@ -20,6 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 type Received = Arc<Mutex<Vec<(u16, Answer)>>>;
 
 /// A receiver on loopback, and its port. Its answers have a body, and a `Location` that leads back to it.
+#[expect(clippy::disallowed_methods, reason = "the task ends with the runtime of its test")]
 async fn receiver(status: impl Fn() -> u16 + Send + 'static) -> (u16, Received) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (port, received) = (listener.local_addr().unwrap().port(), Received::default());
@@ -66,6 +67,7 @@ impl Edge {
         format!("{POLICIES}/{}", number(&self.order("POST", POLICIES, body).await))
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the task ends with the runtime of its test")]
     fn send_webhooks(&self, clock: Arc<dyn Clock>) {
         let registry = self.app.parts.registry.clone();
         tokio::spawn(async move { registry.follow_webhooks_by(clock).await });

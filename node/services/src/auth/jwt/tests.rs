@@ -1,3 +1,5 @@
+//! Tokens with good and bad signatures, algorithms, audiences and times.
+
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde_json::json;
 
