@@ -31,6 +31,5 @@ resource "harbor_project_member_group" "developers" {
   group_name    = harbor_group.developers.group_name
   role          = "developer" # then "maintainer"
   type          = "ldap"
-  group_name    = harbor_group.developers.group_name
   ldap_group_dn = harbor_group.developers.ldap_group_dn
 }
