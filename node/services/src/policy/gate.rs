@@ -82,7 +82,8 @@ impl Gate {
     pub(crate) fn permit_of_rule<R: RepositoryRight>(&self, actor: Actor, repository: &RepositoryName) -> Permit<R> {
         let project = self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope));
         let (holder, repository) = (PrincipalKind::Anonymous, repository.clone());
-        Permit { actor, holder, repository, project, is_for_scanner: false, right: std::marker::PhantomData }
+        let right = std::marker::PhantomData;
+        Permit { actor, holder, repository, project, is_for_scanner: false, is_of_pull_key: false, right }
     }
 
     /// Whether the account behind `principal` has the right, within the limits of its access key, whatever token was

@@ -64,13 +64,17 @@ pub struct Permit<R> {
     repository: RepositoryName,
     project: Option<ScopeId>,
     is_for_scanner: bool,
+    /// It was obtained with an access key that can't push here, or with a token for such a key.
+    is_of_pull_key: bool,
     right: PhantomData<fn() -> R>,
 }
 
 impl<R: RepositoryRight> Permit<R> {
     fn new(principal: &Principal, repository: &RepositoryName, project: Option<ScopeId>) -> Self {
         let (actor, holder) = (principal.actor(), principal.kind());
-        Self { actor, holder, repository: repository.clone(), project, is_for_scanner: false, right: PhantomData }
+        let (repository, is_of_pull_key) =
+            (repository.clone(), !principal.key_allows(RepositoryAction::Push, || project));
+        Self { actor, holder, repository, project, is_for_scanner: false, is_of_pull_key, right: PhantomData }
     }
 
     /// The same permit, with another name in records and the audit log.
@@ -88,6 +92,11 @@ impl<R: RepositoryRight> Permit<R> {
     #[must_use]
     pub const fn holder(&self) -> PrincipalKind {
         self.holder
+    }
+
+    /// The account whose exemptions from gates it has. A key that can't push has none of its person's.
+    pub(crate) const fn exempt_as(&self) -> PrincipalKind {
+        if self.is_of_pull_key { PrincipalKind::Anonymous } else { self.holder }
     }
 
     /// The scope of the project in which the right was found; `None`: there is no such project yet.

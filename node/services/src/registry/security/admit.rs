@@ -140,7 +140,7 @@ impl Registry {
             self.note_witness(&at, &facts);
             return Ok(true);
         }
-        let caller = (self.standing(&at, permit.holder()), Part::Manifest);
+        let caller = (self.standing(&at, permit.exempt_as()), Part::Manifest);
         served.objection = Box::pin(self.decide(&at, stored, caller, (facts, objections))).await?;
         Ok(true)
     }
@@ -296,7 +296,7 @@ impl Registry {
         {
             return Ok(());
         }
-        let refusal = match Box::pin(self.judge_blob(&at, self.standing(&at, permit.holder()), blob)).await {
+        let refusal = match Box::pin(self.judge_blob(&at, self.standing(&at, permit.exempt_as()), blob)).await {
             Err(ManifestError::Refused(refusal)) => refusal,
             outcome => return outcome.map_err(of_blob),
         };

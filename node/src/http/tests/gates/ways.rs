@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Edge, MANIFEST, Pushed, dev, message, shop, till};
+use super::{Edge, MANIFEST, Pushed, basic_of, dev, message, shop, till};
 
 /// Each way, and whether it gave the caller the bytes.
 async fn ways(edge: &Edge, who: &str, image: &Pushed, index: &Pushed) -> Vec<(String, bool)> {
@@ -148,6 +148,21 @@ async fn a_gate_can_bind_pushers_who_then_still_read_the_manifest_to_sign_it() {
     assert_eq!(status(till(), image.layer()).await, 200);
     let repeated = edge.order("PUT", &gate, json!({ "repositories": ["shop/app"] })).await;
     assert!(message(&repeated).contains("without the project"), "{repeated:?}");
+}
+
+#[tokio::test]
+async fn a_key_that_only_pulls_is_bound_although_its_person_may_push() {
+    let edge = shop().await;
+    let image = edge.runnable("shop/app", Some("1"), "one").await;
+    edge.trust_key(None, "ci", 1, "image").await;
+    edge.govern("gates", Some("shop"), json!({ "name": "release", "mode": "enforce", "signed": ["ci"] })).await;
+    for (access, status) in [("pull", 403), ("push", 200)] {
+        let key = edge.order("POST", "/mesh/users/1/keys", json!({ "name": access, "access": access })).await.json();
+        let who = basic_of("admin", key["secret"].as_str().unwrap());
+        for target in ["/v2/shop/app/manifests/1".to_owned(), format!("/v2/shop/app/blobs/{}", image.layer())] {
+            assert_eq!(edge.send("GET", &target, &who, b"").await.status, status, "{access} {target}");
+        }
+    }
 }
 
 #[tokio::test]
