@@ -26,6 +26,8 @@ fn people_log_in_at_dex_and_end_when_it_forgets_them() {
     let (issuer, file) = (format!("https://{listen}/dex"), folder.path().join("dex.json"));
     let config = json!({
         "issuer": issuer, "storage": { "type": "memory" }, "oauth2": { "skipApprovalScreen": true }, "enablePasswordDB": true,
+        // With its store in memory, this Dex deadlocks in a refresh, unless the token may be used again.
+        "expiry": { "refreshTokens": { "reuseInterval": "1h" } },
         "web": { "https": listen, "tlsCert": authority.certificate(), "tlsKey": authority.key() },
         "staticClients": [{
             "id": "portolan", "secret": "s3cret", "name": "Portolan",
