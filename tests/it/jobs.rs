@@ -68,7 +68,7 @@ fn wrong_requests_are_refused_with_the_reason() {
     let node = TestNode::plain();
     for (command, reason) in [
         ("run sweep", "the kinds are audit-purge,"),
-        ("run gc --set dry_run=true", "unknown field `dry_run`"),
+        ("run gc --set quickly=true", "unknown field `quickly`"),
         ("run gc --set project=shop", "add untagged_after"),
         ("run audit-purge --set include_operations=pull", "missing field `audit_retention_hour`"),
         ("run prefetch --set image=A:b:c", "PROJECT/REPOSITORY:TAG"),
