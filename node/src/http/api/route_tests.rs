@@ -65,7 +65,19 @@ fn a_right_in_a_project_needs_a_path_that_names_one() {
 fn what_needs_no_login_is_a_short_list() {
     let open: Vec<_> = table::all().iter().filter(|route| route.need == Need::Nothing).collect();
     let names: Vec<_> = open.iter().map(|route| route.operation).collect();
-    assert_eq!(names, ["getPing", "getHealth", "getSystemInfo", "getCert", "getOpenapi", "getIcon", "getSession"]);
+    assert_eq!(
+        names,
+        [
+            "getPing",
+            "getHealth",
+            "getSystemInfo",
+            "getCert",
+            "getOpenapi",
+            "listLoginProviders",
+            "getIcon",
+            "getSession"
+        ]
+    );
     assert!(open.iter().all(|route| route.method == "GET"));
 }
 
