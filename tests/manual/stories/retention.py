@@ -36,5 +36,5 @@ def retention(world: World) -> None:
     first.type_block("--disabled=false")
 
     first.write("retention.yaml", world.page.file("retention_schedule: weekly"))
-    first.type("apply -f")
+    first.type("apply -f", confirm=True)
     assert first.json("portolan project retention shop show builds -o json")["newest"] == 5
