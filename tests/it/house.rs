@@ -22,6 +22,7 @@ const FLOORS: &[&[&str]] = &[
     &["workers"],
     &["telemetry"],
     &["config", "world", "wire"],
+    &["cost"],
 ];
 
 /// What each package may depend on within the workspace.

@@ -1,6 +1,8 @@
 //! What a command makes of each answer, and a client without a network for the tests of commands.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use ground::cost::Mutex;
 
 use super::*;
 use crate::exit::Exit;

@@ -3,9 +3,10 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use clap::CommandFactory;
+use ground::cost::Mutex;
 use serde_json::{Value, json};
 
 use super::tests::parsed;

@@ -1,6 +1,7 @@
 //! What every other part of the node stands on: the configuration, the real clock, disk and network, logs, metrics and tasks.
 
 pub mod config;
+pub mod cost;
 pub mod telemetry;
 pub mod workers;
 pub mod world;

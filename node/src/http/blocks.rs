@@ -4,9 +4,10 @@
 //! is in use: HTTP/2 takes a block for each stream before its client wants it.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
+use ground::cost::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::body::BLOCK;

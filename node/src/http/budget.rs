@@ -1,9 +1,10 @@
 //! A budget for large bodies in memory: unread answers, or requests that are collected. State: the bytes of each party.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
+use ground::cost::Mutex;
 
 use crate::workers::places::Party;
 

@@ -1,8 +1,9 @@
 //! Limits on the requests that wait for other sites. A site that stalls delays only the requests for that site.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 
+use ground::cost::Mutex;
 use protocol::identity::NodeKey;
 
 use crate::workers::places::{Party, WorkLimits, WorkQueueFull, WorkSlot, WorkSlots};

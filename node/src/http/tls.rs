@@ -7,9 +7,10 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::seam::Clock;
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;

@@ -6,9 +6,10 @@
 //! themselves: a body nobody reads is a body nobody polls.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::seam::Clock;
 
 use crate::telemetry::Metrics;

@@ -1,8 +1,9 @@
 //! One lock a digest, in memory proportional to the digests locked at the moment.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use ground::cost::Mutex;
 use protocol::Digest;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 

@@ -3,8 +3,9 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use ground::cost::Mutex;
 use protocol::seam::{Access, FileSystem};
 
 /// Larger than any note: what is longer is none.

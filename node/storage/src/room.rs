@@ -5,9 +5,10 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::seam::{Access, Clock, FileSystem, Space};
 
 use super::meta::redb::COMMIT_ROOM;

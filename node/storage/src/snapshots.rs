@@ -1,9 +1,10 @@
 //! Snapshots of a running node's metadata: takes them off the async threads, and knows whether one is needed.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::Timestamp;
 use protocol::seam::FileSystem;
 

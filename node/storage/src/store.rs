@@ -4,9 +4,10 @@
 //! it, and a row is gone before its bytes lose their name. Commit and collection of one digest exclude each other by
 //! the digest's lock; who comes second sees what the first left.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::record::ScopeId;
 use protocol::seam::Clock;
 use protocol::{Digest, RepositoryName, Timestamp};

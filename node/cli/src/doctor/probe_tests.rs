@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use ground::cost::Mutex;
 use protocol::seam::{DirEntry, File, Space};
 
 use super::*;

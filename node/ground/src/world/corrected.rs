@@ -5,9 +5,10 @@
 //! system's own time, so nothing is to be undone when that is set right; and a system clock that is ahead stays as it is:
 //! who could turn a site's clock back could have lapsed grants hold again.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use crate::cost::Mutex;
 use protocol::Timestamp;
 use protocol::seam::{Clock, Sleep};
 

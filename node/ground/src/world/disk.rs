@@ -19,6 +19,8 @@ use protocol::seam::{Access, DirEntry, EntryKind, File, FileSystem, Space};
 use rustix::fs::{Advice, CWD, FallocateFlags, FlockOperation, RenameFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 
+use crate::cost::{CostUnit, spend};
+
 /// The file system of this machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
@@ -31,14 +33,17 @@ impl File for RealFile {
         loop {
             match self.0.read_at(buf, offset) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                outcome => return outcome,
+                outcome => return outcome.inspect(|read| spend(CostUnit::FileByte, *read)),
             }
         }
     }
 
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         match rustix::io::preadv2(&self.0, &mut [IoSliceMut::new(buf)], offset, ReadWriteFlags::NOWAIT) {
-            Ok(read) => Ok(read),
+            Ok(read) => {
+                spend(CostUnit::FileByte, read);
+                Ok(read)
+            }
             // A file system that can't say whether it would wait might wait: the caller takes the slow way.
             Err(Errno::AGAIN | Errno::OPNOTSUPP | Errno::NOSYS | Errno::INTR) => Err(io::ErrorKind::WouldBlock.into()),
             Err(error) => Err(error.into()),

@@ -4,8 +4,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar};
 
+use crate::cost::Mutex;
 use protocol::seam::{Access, DirEntry, File, FileSystem, Space};
 
 use super::RealDisk;

@@ -11,9 +11,10 @@ mod lasting;
 mod vouched;
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::Timestamp;
 use protocol::identity::NodeSecret;
 use protocol::seam::{Clock, Entropy};

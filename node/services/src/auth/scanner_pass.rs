@@ -4,10 +4,11 @@
 //! anonymous.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use ground::cost::Mutex;
 use protocol::RepositoryName;
 use protocol::record::ScopeId;
 use protocol::seam::Entropy;

@@ -4,9 +4,10 @@
 //! a second token beside the cookie, made of the session's name, which another site's page can't read.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::seam::Entropy;
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq;

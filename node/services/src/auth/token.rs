@@ -6,10 +6,11 @@
 //! account's generation is the one it carries.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use ground::cost::Mutex;
 use hmac::{Hmac, KeyInit, Mac};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};

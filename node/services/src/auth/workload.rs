@@ -2,8 +2,9 @@
 //! State: the trusts for which a token named an unknown key.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use ground::cost::Mutex;
 use protocol::Timestamp;
 use protocol::record::governed::WorkloadTrust;
 

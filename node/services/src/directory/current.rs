@@ -1,7 +1,9 @@
 //! The current snapshot of the directory. Readers never wait for a copy, and writers never wait for a long read.
 //! State: the snapshot.
 
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError};
+
+use ground::cost::{Mutex, RwLock};
 
 use super::book::DirectorySnapshot;
 

@@ -4,10 +4,11 @@
 //! State: [`ManifestDownloads`]. A crash loses nothing: the store knows which manifests are absent.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ground::cost::Mutex;
 use ground::workers::places::{Party, WorkLimits, WorkSlots};
 use protocol::manifest::MAX_BYTES;
 use protocol::tree::GROUP;

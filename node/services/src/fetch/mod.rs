@@ -28,9 +28,10 @@ mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::record::ScopeId;
 use protocol::seam::Clock;
 use protocol::{Digest, RepositoryName};

@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ground::cost::Mutex;
 use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
 use mesh::exchange::{self, PeerBlobAnswer, PeerBlobError, PeerBlobRequest, PeerBlobStream};
 use mesh::link::Link;

@@ -20,9 +20,10 @@ mod timing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use ground::workers::{LostTask, TaskScope};
 use protocol::Timestamp;
 use protocol::seam::Clock;

@@ -3,8 +3,9 @@
 //! Owns the right to vouch for this site's names, which is kept in `identity/ca`, and the certificate in use, which is made anew
 //! by whoever is served next once two thirds of its time are over: neither the uplink nor a restart is needed.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
+use ground::cost::Mutex;
 use protocol::canonical;
 use protocol::record::MeshId;
 use protocol::seam::{Clock, Entropy};

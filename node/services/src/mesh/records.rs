@@ -3,9 +3,10 @@
 //! What others said is in the metadata and in the directory before the mesh hears that it is kept: whoever is told by a
 //! peer that an account is shut out finds it shut out here.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use mesh::ports::{IntakeOutcome, PortFuture, RecordInfo, RecordStore, SavedPeers};
 use protocol::ProjectName;
 use protocol::broadcast::EncodedRecord;

@@ -31,8 +31,9 @@ mod welcome;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, PoisonError, Weak};
 
+use ground::cost::Mutex;
 use mesh::endpoint::PeerAddress;
 use mesh::member::MeshMember;
 use protocol::identity::NodeKey;

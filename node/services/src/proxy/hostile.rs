@@ -15,8 +15,9 @@ mod tls;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use ground::cost::Mutex;
 use protocol::seam::Entropy;
 use protocol::{Digest, MediaType, Reference};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};

@@ -45,9 +45,10 @@ mod writing;
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::seam::{Clock, Entropy, FileSystem};
 
 pub use blobs::UpstreamBlobStream;

@@ -2,9 +2,10 @@
 //! committed its tags. State: each site's places and rate at the home.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
 use protocol::delete_hold::ForwardingSite;
 use protocol::identity::NodeKey;

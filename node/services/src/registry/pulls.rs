@@ -5,9 +5,10 @@
 //! log tells how many.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
+use ground::cost::Mutex;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 
 use storage::meta::{ManifestPulls, MetaError, MetaStore};

@@ -5,9 +5,10 @@
 //! ([`Registry::merge_project`]). State: which of them this site is done with, in a setting.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::identity::NodeSecret;
 use protocol::record::governed::{Entity, Member};
 use protocol::record::value::{ProjectLife, ProjectSettings, TagMode, Value};

@@ -2,9 +2,10 @@
 //! carry them to the other sites. State: when each issuer was last asked, and why that failed.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::record::governed::WorkloadTrust;
 use wire::workloads::{WorkloadTest, WorkloadVerdict};
 

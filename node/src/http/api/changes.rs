@@ -4,8 +4,10 @@
 //! neither queue thousands of changes in front of an administrator, nor create and delete objects without end.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
+
+use ground::cost::Mutex;
 
 use super::ask::Ask;
 use super::error::MAX_BODY;

@@ -3,10 +3,11 @@
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use serde_json::json;
 
 use super::{Answer, Edge};

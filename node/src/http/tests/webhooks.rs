@@ -1,8 +1,9 @@
 //! Webhooks against a receiver of the test's own, and the stream of events. Crashes and meshes are in `tests/it/events`.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::seam::Clock;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, Lines};

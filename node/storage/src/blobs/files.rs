@@ -16,8 +16,9 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
 
+use ground::cost::Mutex;
 use protocol::seam::{Access, Clock, DirEntry, EntryKind, FileSystem};
 use protocol::{Algorithm, Digest, Timestamp};
 

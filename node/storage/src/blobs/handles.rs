@@ -5,9 +5,10 @@
 //! and an open that began before it is not kept: it carries the epoch it began in.
 
 use std::collections::HashMap;
+use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
+use ground::cost::Mutex;
 use protocol::Digest;
 
 use super::OpenBlob;

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use ground::cost::Mutex;
 use protocol::seam::{Clock, File};
 use protocol::tree::TreeHasher;
 use protocol::{Digest, Timestamp};

@@ -4,9 +4,10 @@
 //! time is durable exactly when the record that has it is, so a crash gives none out twice. A node writes under the grant
 //! its membership names; what proves that grant is in the store before anything is written under it.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use ground::cost::RwLock;
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::record::value::{
     self, BlobClaim, MAX_CHILDREN, ManifestValue, ProjectLife, ProjectSettings, TagMode, TagValue,

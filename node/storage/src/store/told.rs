@@ -5,9 +5,10 @@
 //! been told.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::{Digest, RepositoryName, Timestamp};
 
 /// Most digests remembered, some 10 MB. When there are more, all may have been told.

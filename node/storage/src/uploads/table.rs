@@ -9,9 +9,10 @@
 use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::seam::{Access, Clock, Entropy, EntryKind, File, FileSystem};
 use protocol::{Algorithm, Timestamp};
 use tokio::sync::{Notify, oneshot};

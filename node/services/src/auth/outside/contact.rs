@@ -1,9 +1,10 @@
 //! Sessions with directories, and what this node has learnt about reaching them. State: one entry for each directory.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use ground::workers::places::{WorkLimits, WorkSlots};
 use protocol::Timestamp;
 use protocol::record::governed::LdapDirectory;

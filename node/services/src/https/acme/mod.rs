@@ -12,9 +12,10 @@ mod transport;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::Timestamp;
 use protocol::seam::Clock;
 use rustls::server::{ClientHello, ResolvesServerCert};

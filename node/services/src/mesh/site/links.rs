@@ -4,9 +4,10 @@
 mod report;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use ground::workers::TaskScope;
 use mesh::link::{Exchange, StreamError};
 use protocol::identity::NodeKey;

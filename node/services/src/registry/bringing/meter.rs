@@ -3,9 +3,10 @@
 //! State: the month's bytes, stored as a local value. Under a budget the stored number is raised before bytes are requested,
 //! so a crash never forgets any; it counts at most half a percent of the budget that was not used.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::Timestamp;
 use protocol::record::governed::PlacementPolicy;
 use protocol::seam::Clock;

@@ -20,9 +20,10 @@ mod windows;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
 use tokio::sync::{Notify, watch};

@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use ground::workers::places::WorkSlot;
 use mesh::link::{Exchange, StreamError};
 use mesh::ports::PortFuture;

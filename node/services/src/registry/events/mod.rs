@@ -16,8 +16,9 @@ mod send;
 mod syslog;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
+use ground::cost::Mutex;
 use protocol::record::ScopeId;
 use storage::meta::MetaError;
 use tokio::sync::Semaphore;

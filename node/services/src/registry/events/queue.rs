@@ -3,9 +3,9 @@
 //! Deliveries are numbered from 1. The collector writes the head and new deliveries. The sender writes the count of finished
 //! ones and their outcomes, and removes those that leave the log.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ground::cost::Mutex;
 use protocol::Timestamp;
 use protocol::record::ScopeId;
 use protocol::record::governed::Webhook;

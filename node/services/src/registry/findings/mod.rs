@@ -11,9 +11,9 @@ mod search;
 mod summary;
 
 use std::collections::HashSet;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::record::ScopeId;
 use protocol::record::governed::ScanVerdict;
 use protocol::{Digest, Reference, RepositoryName};

@@ -1,8 +1,9 @@
 //! `portolan identity test`: the steps of a log-in, each with its outcome. It writes nothing. No state.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use ground::cost::Mutex;
 use protocol::record::governed::{Entity, LdapDirectory, SourceId};
 use wire::identity::{IdentityTest, IdentityTestGroup, IdentityTestReq, IdentityTestStep};
 

@@ -3,9 +3,10 @@
 //! The file is written a quarter of an hour after clients or transfers were counted, and when the node stops. So a quiet
 //! node writes nothing, and a crash loses the steps since the last write.
 
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use ground::telemetry::Metrics;
 use storage::note::Note;
 use wire::live::{ChangeTopic, NodeSeries};

@@ -11,9 +11,10 @@ mod content;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::ProjectName;
 use protocol::identity::NodeSecret;
 use protocol::record::value::TagMode;

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
+use ground::cost::Mutex;
 use tokio::sync::watch;
 
 use ground::workers::{LostTask, TaskScope};

@@ -5,8 +5,9 @@
 //! State: [`Given`] owns what is known of each file, and writes it down before it counts.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use ground::cost::Mutex;
 use protocol::record::governed;
 
 use super::clients::{operators, terms_of};

@@ -34,9 +34,10 @@ mod verified;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::record::{ScopeId, governed};
 use protocol::seam::{Clock, Entropy, FileSystem};
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};

@@ -4,9 +4,10 @@
 //! State: [`Shares`] owns the share of each project that took something since its limits were set.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::ProjectName;
 use protocol::seam::Clock;
 

@@ -1,8 +1,9 @@
 //! How much each upstream is used, and how it does. State: [`Uses`], counted since the node started.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{MutexGuard, PoisonError};
 
+use ground::cost::Mutex;
 use wire::inspect::{UpstreamRateLimit, UpstreamUsage};
 
 use super::{Mirror, ProxiedRepository};

@@ -5,8 +5,9 @@
 //! serves one asks the store for that first.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use ground::cost::Mutex;
 use protocol::{Digest, Manifest, MediaType};
 
 use super::manifests::parts;

@@ -14,8 +14,9 @@ mod relay;
 mod steps;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use ground::cost::Mutex;
 use ground::workers::places::{WorkLimits, WorkSlots};
 use serde::{Deserialize, Serialize};
 

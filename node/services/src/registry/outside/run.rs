@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use ground::workers::places::Party;
 use protocol::RepositoryName;
 use protocol::record::governed::{ReplicationRule, RuleTrigger};

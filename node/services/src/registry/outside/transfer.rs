@@ -2,9 +2,10 @@
 //! cosign tags. Whatever the destination has already is left alone, so a task can start again at any point.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::record::governed::RuleTrigger;
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
 use storage::meta::{StoredManifest, TagVersion};

@@ -1,9 +1,10 @@
 //! The rules and the roster of one moment. State: since when this node has had no news of a site.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, ProjectPlacement};
 use protocol::record::RecordId;

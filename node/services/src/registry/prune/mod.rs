@@ -7,10 +7,11 @@ mod dropping;
 mod promises;
 mod unwanted;
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use ground::config::{Config, Period};
+use ground::cost::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{Registry, ShelfError};

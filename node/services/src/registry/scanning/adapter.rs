@@ -1,10 +1,11 @@
 //! The engine that has an adapter scan an image. State: this node's URLs, and what each adapter last said about itself.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ground::cost::Mutex;
 use protocol::record::governed::ScannerAdapter;
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
 use scanners::{HARBOR_REPORT_MEDIA_TYPE, ScanReport, ScannerName};

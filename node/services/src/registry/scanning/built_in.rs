@@ -1,8 +1,9 @@
 //! The built-in engine: the Trivy that is installed at this site, and its databases.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::{Manifest, Reference, RepositoryName, Tag};
 use scanners::{
     DatabaseKind, ImageLayout, ProcessBounds, ScannerFolder, ScannerName, Trivy, TrivyDatabase, TrivyError, TrivyRun,

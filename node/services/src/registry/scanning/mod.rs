@@ -21,9 +21,10 @@ mod scan_all;
 mod seam;
 mod sweep;
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock, PoisonError};
 
 use ground::config::{Config, ScanConfig};
+use ground::cost::Mutex;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
 use scanners::ScannerFolder;

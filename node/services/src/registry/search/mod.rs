@@ -6,9 +6,10 @@ mod saved;
 mod terms;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use ground::workers::breathe;
 use protocol::identity::NodeKey;
 use protocol::{Reference, RepositoryName, Tag};

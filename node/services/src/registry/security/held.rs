@@ -1,9 +1,10 @@
 //! Promotion: a pushed tag waits until its image passes the gates that hold. State: one record for each waiting tag.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
+use ground::cost::Mutex;
 use protocol::pull_gate::GateObjection;
 use protocol::record::governed::{GateMode, HeldTag};
 use protocol::record::value::Value;

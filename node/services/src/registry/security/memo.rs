@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{MutexGuard, PoisonError};
+
+use ground::cost::Mutex;
 
 /// Keeps values of at most `MOST` weight. When one half is full, the older half goes; what is read moves to the newer.
 #[derive(Debug)]

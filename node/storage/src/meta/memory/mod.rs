@@ -7,8 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
+use ground::cost::Mutex;
 use protocol::identity::NodeSecret;
 use protocol::record::{HybridTime, RecordId, RecordSet, ScopeId};
 use protocol::seam::Entropy;

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
+use ground::cost::Mutex;
 use protocol::seam::{Access, DirEntry, EntryKind, File, FileSystem, Space};
 
 /// What the disk does from now on, and what it did.

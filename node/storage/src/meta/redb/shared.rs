@@ -5,8 +5,9 @@
 //! unsynced was relied on. After any other failure the store is read-only, and so that pulls go on, the database is
 //! opened over [`Frozen`], which lets no write through to the disk.
 
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, PoisonError, RwLockReadGuard};
 
+use ground::cost::{CostUnit, RwLock, spend};
 use protocol::seam::File;
 use protocol::trust::MeshTrust;
 use redb::{Builder, Database, ReadTransaction, WriteTransaction};
@@ -30,7 +31,7 @@ pub(super) struct Shared {
     /// By the acts of trust that are committed.
     trust: RwLock<Arc<MeshTrust>>,
     /// Committed changes of images that nobody has taken yet.
-    pub(super) images: std::sync::Mutex<crate::meta::ImageChanges>,
+    pub(super) images: ground::cost::Mutex<crate::meta::ImageChanges>,
     /// Counts commits that changed something.
     pub(super) commits: watch::Sender<u64>,
 }
@@ -107,6 +108,7 @@ impl Shared {
     /// A read transaction over the last committed state.
     pub(super) fn begin_read(&self) -> Result<ReadTransaction, Failure> {
         use redb::ReadableDatabase;
+        spend(CostUnit::StoreRead, 1);
         Ok(self.opened().database.begin_read()?)
     }
 

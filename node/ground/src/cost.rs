@@ -1,0 +1,106 @@
+//! What a thread has spent, in units that are the same on every machine. The test of the hot requests reads them
+//! (`docs/benchmarks.md`, "Costs"). Without the feature `testing` nothing is counted, and the locks are the standard ones.
+#![expect(clippy::disallowed_types, reason = "the one place that wraps the standard locks")]
+
+use std::sync::{self, LockResult, MutexGuard, RwLockReadGuard, RwLockWriteGuard, TryLockResult};
+
+/// A unit of cost.
+#[derive(Clone, Copy, Debug)]
+pub enum CostUnit {
+    /// A [`Mutex`] or [`RwLock`] was taken.
+    Lock,
+    /// A read transaction of the metadata began.
+    StoreRead,
+    /// A byte of a file was copied into memory.
+    FileByte,
+}
+
+#[cfg(any(test, feature = "testing"))]
+thread_local! {
+    static SPENT: [std::cell::Cell<u64>; 3] = const { [const { std::cell::Cell::new(0) }; 3] };
+}
+
+/// Adds to what this thread has spent.
+#[inline]
+pub fn spend(unit: CostUnit, amount: usize) {
+    #[cfg(any(test, feature = "testing"))]
+    SPENT.with(|spent| spent[unit as usize].update(|sum| sum + amount as u64));
+    let _ = (unit, amount);
+}
+
+/// What this thread has spent so far.
+#[cfg(any(test, feature = "testing"))]
+#[must_use]
+pub fn spent(unit: CostUnit) -> u64 {
+    SPENT.with(|spent| spent[unit as usize].get())
+}
+
+/// [`std::sync::Mutex`], counted.
+#[derive(Debug, Default)]
+pub struct Mutex<T>(sync::Mutex<T>);
+
+impl<T> Mutex<T> {
+    /// An open lock.
+    pub const fn new(value: T) -> Self {
+        Self(sync::Mutex::new(value))
+    }
+
+    /// Waits for the lock.
+    #[inline]
+    pub fn lock(&self) -> LockResult<MutexGuard<'_, T>> {
+        spend(CostUnit::Lock, 1);
+        self.0.lock()
+    }
+
+    /// Takes the lock if it is free.
+    pub fn try_lock(&self) -> TryLockResult<MutexGuard<'_, T>> {
+        spend(CostUnit::Lock, 1);
+        self.0.try_lock()
+    }
+
+    /// The value, for its only owner.
+    pub fn get_mut(&mut self) -> LockResult<&mut T> {
+        self.0.get_mut()
+    }
+
+    /// The value.
+    pub fn into_inner(self) -> LockResult<T> {
+        self.0.into_inner()
+    }
+}
+
+impl<T> From<T> for Mutex<T> {
+    fn from(value: T) -> Self {
+        Self::new(value)
+    }
+}
+
+/// [`std::sync::RwLock`], counted.
+#[derive(Debug, Default)]
+pub struct RwLock<T>(sync::RwLock<T>);
+
+impl<T> RwLock<T> {
+    /// An open lock.
+    pub const fn new(value: T) -> Self {
+        Self(sync::RwLock::new(value))
+    }
+
+    /// Waits until nobody writes.
+    #[inline]
+    pub fn read(&self) -> LockResult<RwLockReadGuard<'_, T>> {
+        spend(CostUnit::Lock, 1);
+        self.0.read()
+    }
+
+    /// Reads if nobody writes.
+    pub fn try_read(&self) -> TryLockResult<RwLockReadGuard<'_, T>> {
+        spend(CostUnit::Lock, 1);
+        self.0.try_read()
+    }
+
+    /// Waits until nobody reads or writes.
+    pub fn write(&self) -> LockResult<RwLockWriteGuard<'_, T>> {
+        spend(CostUnit::Lock, 1);
+        self.0.write()
+    }
+}
