@@ -105,6 +105,24 @@ fn the_next_log_in_works_at_a_site_that_is_cut_off_and_a_refusal_ends_it_everywh
 }
 
 #[test]
+fn a_guesser_at_a_shop_keeps_nobody_from_a_first_log_in_at_another_address() {
+    let Some(ldap) = directory() else { return };
+    let hq = site(None);
+    connect(&hq, "corp", &ldap, "");
+    map(&hq, "staff", "team", "developer");
+    let mut behind_proxy = setup(Some(invite(&hq, "shop", &["--project", "team"])));
+    behind_proxy.environment.push(("PORTOLAN__HTTP__TRUSTED_PROXIES".into(), "127.0.0.1".into()));
+    let shop = TestNode::with(behind_proxy);
+    until("the directory at the shop", || !run(&shop, "identity list")[0].is_null());
+    let status = |name: &str, password: &str, address: &str| {
+        shop.web().signed_in(name, password).send("GET", "/v2/", &[("X-Forwarded-For", address)], &[]).status
+    };
+    // All that one address may guess at once.
+    (0..20).for_each(|n| assert_eq!(status("ada", &format!("guess-{n}"), "192.0.2.1"), 401));
+    assert_eq!(status("ada", ADA, "192.0.2.2"), 200, "{}", hq.log());
+}
+
+#[test]
 fn a_shop_with_a_server_of_its_own_believes_it_but_gives_no_rights_by_it() {
     let Some(ldap) = directory() else { return };
     ldap.add_group("admins", &[]);

@@ -1,7 +1,7 @@
 //! Whether a workload trust admits a token. It is decided from the book alone, so no request waits for an issuer.
 //! State: the trusts for which a token named an unknown key.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, PoisonError};
 
 use ground::cost::Mutex;
@@ -33,17 +33,25 @@ pub(crate) fn readiness<'b>(
     trust: &WorkloadTrust,
     now: Timestamp,
 ) -> Result<(&'b RobotEntry, KeySet), WorkloadRefusal> {
+    let robot = robot_of(book, trust, now)?;
+    let keys = book.keys_of_trust(trust).and_then(|keys| KeySet::parse(keys).ok());
+    Ok((robot, keys.ok_or(WorkloadRefusal::NoKeys)?))
+}
+
+fn robot_of<'b>(
+    book: &'b DirectorySnapshot,
+    trust: &WorkloadTrust,
+    now: Timestamp,
+) -> Result<&'b RobotEntry, WorkloadRefusal> {
     // No site writes a trust without claims; it would admit every customer of a public issuer.
     if trust.disabled || trust.claims.is_empty() {
         return Err(WorkloadRefusal::Disabled);
     }
     let robot = book.robot_of(&trust.robot).and_then(|robot| live_robot(book, robot.is.is.id, now));
-    let robot = robot.ok_or_else(|| WorkloadRefusal::NoRobot(trust.robot.clone()))?;
-    let keys = book.keys_of_trust(trust).and_then(|keys| KeySet::parse(keys).ok());
-    Ok((robot, keys.ok_or(WorkloadRefusal::NoKeys)?))
+    robot.ok_or_else(|| WorkloadRefusal::NoRobot(trust.robot.clone()))
 }
 
-/// The robot as which a trust admits a token. The cheap comparisons come first, because many trusts share an issuer.
+/// The robot as which one trust admits a token, or the reason why not, for administrators. Log-ins use [`admitting`].
 pub(crate) fn admit<'b>(
     book: &'b DirectorySnapshot,
     trust: &WorkloadTrust,
@@ -64,6 +72,36 @@ pub(crate) fn admit<'b>(
     Ok(robot)
 }
 
+/// The trusts that admit a token, with their robots. Anybody can send a token that names thousands of trusts, so each claim
+/// is read once, and a signature is refused once for each key set.
+pub(crate) fn admitting<'b>(
+    book: &'b DirectorySnapshot,
+    token: &Jwt<'_>,
+    now: Timestamp,
+    unknown_keys: &UnknownIssuerKeys,
+) -> Vec<(&'b WorkloadTrust, &'b RobotEntry)> {
+    let Some(issuer) = token.claims.text("iss") else { return Vec::new() };
+    let mut values: HashMap<&str, HashSet<String>> = HashMap::new();
+    let mut has_claim = |claim: &'b String| {
+        let (name, wanted) = claim.split_once('=').unwrap_or((claim, ""));
+        values.entry(name).or_insert_with(|| token.claims.values(name).into_iter().collect()).contains(wanted)
+    };
+    let mut checked: HashMap<(&str, &str), Result<(), JwtError>> = HashMap::new();
+    let mut admitting = Vec::new();
+    for trust in
+        book.workload_trusts().filter(|trust| trust.issuer == issuer && trust.claims.iter().all(&mut has_claim))
+    {
+        let (Ok(robot), Some(keys)) = (robot_of(book, trust, now), book.keys_of_trust(trust)) else { continue };
+        let verify = || token.verify(&KeySet::parse(keys).unwrap_or_default(), issuer, &trust.audience, now);
+        match checked.entry((keys, &trust.audience)).or_insert_with(verify) {
+            Ok(()) => admitting.push((trust, robot)),
+            Err(JwtError::UnknownKey(_)) => unknown_keys.note(trust.id),
+            Err(refusal) => tracing::debug!(trust = trust.name, %refusal, "a workload trust does not admit a token"),
+        }
+    }
+    admitting
+}
+
 /// Of the trusts that admit a token, the one that counts: that whose name or robot is the user name, else that with the
 /// most claims, else the oldest.
 pub(crate) fn preferred<'b>(
@@ -82,7 +120,7 @@ pub(crate) fn preferred<'b>(
 pub struct UnknownIssuerKeys(Arc<Mutex<BTreeSet<u32>>>);
 
 impl UnknownIssuerKeys {
-    pub(super) fn note(&self, trust: u32) {
+    fn note(&self, trust: u32) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(trust);
     }
 

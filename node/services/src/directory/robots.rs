@@ -199,13 +199,13 @@ impl DirectoryDraft<'_> {
         }
     }
 
-    /// Deletes a robot. The id is not given out again.
+    /// Deletes a robot, and disables its workload trusts. The id is not given out again.
     ///
     /// # Errors
     /// [`DirectoryError::Absent`].
     pub fn delete_robot(&mut self, id: u32) -> Result<(), DirectoryError> {
         let old = std::sync::Arc::clone(self.book.robot_or(id)?);
         self.put_robot(old.scope, &old.is.name, Some(&old.is.is), None);
-        Ok(())
+        self.disable_trusts_of(id)
     }
 }

@@ -67,6 +67,16 @@ impl DirectoryDraft<'_> {
         self.put(self.fetched_keys_topic(trust), &Value::IssuerKeys(fetched));
     }
 
+    /// Disables the trusts of a robot that is being deleted: whoever takes its name next must not get its workloads.
+    pub(super) fn disable_trusts_of(&mut self, robot: u32) -> Result<(), super::DirectoryError> {
+        let book = self.book;
+        let is_its = |trust: &&WorkloadTrust| book.robot_of(&trust.robot).is_some_and(|found| found.is.is.id == robot);
+        for trust in book.workload_trusts().filter(|trust| !trust.disabled).filter(is_its) {
+            self.save_item(None, Some(trust), WorkloadTrust { disabled: true, ..trust.clone() })?;
+        }
+        Ok(())
+    }
+
     /// Deletes the key set that was fetched for a trust.
     pub(crate) fn forget_fetched_keys(&mut self, trust: &WorkloadTrust) {
         if self.book.fetched_keys(trust).is_some() {

@@ -7,8 +7,8 @@ use subtle::ConstantTimeEq as _;
 
 use super::{AuthError, Authenticator, live_user, robot_secret_kept};
 use crate::auth::delegation::Delegation;
-use crate::auth::jwt::{Jwt, JwtError};
-use crate::auth::workload::{self, UnknownIssuerKeys, WorkloadRefusal};
+use crate::auth::jwt::Jwt;
+use crate::auth::workload::{self, UnknownIssuerKeys};
 use crate::auth::{ClientCredentials, ClientSecret, Principal};
 use storage::meta::Credential;
 
@@ -76,20 +76,8 @@ impl Authenticator {
 
     fn by_workload(&self, name: &str, token: &ClientSecret) -> Option<Principal> {
         let (token, now) = (Jwt::parse(token.reveal()).ok()?, self.parts.clock.now());
-        let issuer = token.claims.text("iss")?;
         self.parts.directory.read(|book| {
-            let mut admitting = Vec::new();
-            for trust in book.workload_trusts().filter(|trust| trust.issuer == issuer) {
-                match workload::admit(book, trust, &token, now) {
-                    Ok(robot) => admitting.push((trust, robot)),
-                    Err(refusal) => {
-                        if matches!(refusal, WorkloadRefusal::Token(JwtError::UnknownKey(_))) {
-                            self.unknown_keys.note(trust.id);
-                        }
-                        tracing::debug!(trust = trust.name, %refusal, "a workload trust does not admit a token");
-                    }
-                }
-            }
+            let admitting = workload::admitting(book, &token, now, &self.unknown_keys);
             let (trust, robot) = workload::preferred(book, admitting, name)?;
             let delegation = Some(Delegation::Workload(trust.id, trust.updated));
             Some(Principal { delegation, ..self.robot(book, robot, Credential::Workload) })

@@ -5,12 +5,14 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ground::workers::places::WorkSlot;
 use mesh::ports::PortFuture;
 use protocol::canonical;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 use serde::{Deserialize, Serialize};
 
+use super::contact::party_of;
 use super::{DIRECTORY_PATIENCE, Evidence, LoginFailure};
 use crate::auth::Authenticator;
 use crate::auth::password::MAX_LEN;
@@ -24,6 +26,9 @@ const AUTHORITIES: usize = 4;
 const WRITING: Duration = Duration::from_secs(30);
 /// How long a site waits for the record of an account that an authority has confirmed, and how often it looks.
 const ARRIVAL: (Duration, Duration) = (Duration::from_secs(3), Duration::from_millis(10));
+
+/// Why a log-in was not sent to an authority. It says nothing about the authority or the directory.
+pub(super) const CROWDED: &str = "too many log-ins wait for an authority";
 
 /// An account as an authority has it after a log-in. The asking site believes only the signed record, and waits for it.
 #[derive(Serialize, Deserialize)]
@@ -55,6 +60,10 @@ impl Authenticator {
             Some(Err(refusal @ LoginFailure::Refused(_))) => return Err(refusal),
             Some(Err(LoginFailure::Unavailable(_))) | None => {
                 let failure = here.and_then(Result::err);
+                let queued = clock.monotonic();
+                let _place = self.place_on_link(evidence, party, patience).await?;
+                // Otherwise a flood would make the authorities look silent.
+                let until = until + clock.monotonic().saturating_sub(queued);
                 let late = LoginFailure::Unavailable(format!("no authority answered within {} s", patience.as_secs()));
                 let confirmed = tokio::select! {
                     biased;
@@ -66,6 +75,24 @@ impl Authenticator {
         };
         self.check_place(&user, reach.site.records().present().me())?;
         Ok(user)
+    }
+
+    /// A turn to ask other sites, so that log-ins neither fill the link nor keep out those of other addresses.
+    async fn place_on_link(
+        &self,
+        evidence: &Evidence,
+        party: Option<IpAddr>,
+        patience: Duration,
+    ) -> Result<WorkSlot, LoginFailure> {
+        let Evidence::Password { directory, login, .. } = evidence;
+        let contacts = &self.reach()?.contacts;
+        let places = if self.has_account(*directory, login) { &contacts.known_on_link } else { &contacts.new_on_link };
+        let place = tokio::select! {
+            biased;
+            place = places.take(party_of(party)) => place.ok(),
+            () = self.parts.clock.sleep(patience) => None,
+        };
+        place.ok_or_else(|| LoginFailure::Unavailable(CROWDED.into()))
     }
 
     /// A check limits its own wait for the source. Writing the outcome has more time, so that a slow disk does not turn a
@@ -130,7 +157,22 @@ impl Authenticator {
         why.map_or(Ok(()), |why| Err(LoginFailure::Refused(format!("{} {why}", user.name))))
     }
 
-    /// Checks evidence for another site. Its wrong passwords count as guesses from one address.
+    /// Begins a guess at an account, and returns when. One that comes too early waits once, so that a guesser's last
+    /// attempt does not turn the owner away.
+    async fn turn_to_guess(&self, name: &str) -> Result<Duration, LoginFailure> {
+        let begin = || {
+            let now = self.parts.clock.monotonic();
+            self.failures().begin(name, None, now).map(|()| now)
+        };
+        let wait = match begin() {
+            Ok(begun) => return Ok(begun),
+            Err(wait) => wait,
+        };
+        self.parts.clock.sleep(wait).await;
+        begin().map_err(|_| LoginFailure::Unavailable("too many log-ins with this name failed".into()))
+    }
+
+    /// Checks evidence for another site. That site limits each address, so here only the account's total of guesses counts.
     async fn check_for_site(&self, peer: NodeKey, evidence: &Evidence) -> Result<Confirmed, LoginFailure> {
         if !self.parts.directory.may_govern() {
             return Err(LoginFailure::Unavailable("the site that was asked is no authority".into()));
@@ -141,12 +183,11 @@ impl Authenticator {
         if login.len().max(password.len()) > MAX_LEN {
             return Err(LoginFailure::Refused("the name or the password is too long".into()));
         }
-        let (name, begun) = (login.to_lowercase(), self.parts.clock.monotonic());
-        let turn = self.failures().begin(&name, party, begun);
-        turn.map_err(|_| LoginFailure::Unavailable("too many log-ins with this name failed".into()))?;
+        let name = login.to_lowercase();
+        let begun = self.turn_to_guess(&name).await?;
         let outcome = self.check_here(evidence, party).await;
         if !matches!(outcome, Err(LoginFailure::Refused(_))) {
-            self.failures().take_back(&name, party, begun);
+            self.failures().take_back(&name, None, begun);
         }
         let user = outcome?;
         self.check_place(&user, peer)?;

@@ -1,13 +1,14 @@
 //! A log-in with the password of a directory: who is asked, and when the kept verifier counts instead. No state of its own.
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::time::Duration;
 
-use ground::workers::places::Party;
 use protocol::record::governed::{LdapDirectory, SourceId, SourceRefusal};
 use protocol::roster::Roster as _;
 use storage::meta::Credential;
 
+use super::asking::CROWDED;
+use super::contact::party_of;
 use super::{DIRECTORY_PATIENCE, Evidence, LoginFailure, refusal_words};
 use crate::auth::ldap::{GroupParents, LdapFailure, LdapSession, PasswordVerdict};
 use crate::auth::line::Full;
@@ -89,11 +90,10 @@ impl Authenticator {
             .present(&evidence, party, patience.saturating_sub(self.parts.clock.monotonic().saturating_sub(begun)))
             .await;
         // Invented names that wait in vain must not make kept passwords count.
-        self.note_answer(
-            directory.filter(|_| login.user.is_some()),
-            begun,
-            !matches!(outcome, Err(LoginFailure::Unavailable(_))),
-        );
+        if !matches!(&outcome, Err(LoginFailure::Unavailable(why)) if why == CROWDED) {
+            let is_answered = !matches!(outcome, Err(LoginFailure::Unavailable(_)));
+            self.note_answer(directory.filter(|_| login.user.is_some()), begun, is_answered);
+        }
         match outcome {
             Ok(user) => Ok(Some((user, Credential::Directory))),
             Err(LoginFailure::Refused(why)) => {
@@ -106,6 +106,13 @@ impl Authenticator {
                 Ok(if kept().await? { by_verifier() } else { None })
             }
         }
+    }
+
+    /// Whether a name of a directory has an account.
+    pub(super) fn has_account(&self, directory: Option<u32>, login: &str) -> bool {
+        directory.is_some_and(|id| {
+            self.parts.directory.read(|book| book.people_called(SourceId::Ldap(id), login).next().is_some())
+        })
     }
 
     fn note_answer(&self, directory: Option<u32>, begun: Duration, is_answered: bool) {
@@ -188,12 +195,9 @@ impl Authenticator {
         // One that is down must not use up the time of the others.
         all.sort_by_key(|directory| self.directory_contact(directory.id).failure.is_some());
         let patience = DIRECTORY_PATIENCE.mul_f32(if all.len() > 1 { 0.45 } else { 0.95 });
-        let has_account = only.is_some_and(|id| {
-            self.parts.directory.read(|book| book.people_called(SourceId::Ldap(id), login).next().is_some())
-        });
         let contacts = &self.reach()?.contacts;
-        let places = if has_account { &contacts.known_names } else { &contacts.new_names };
-        let turn = places.take(Party::Address(party.unwrap_or(IpAddr::V6(Ipv6Addr::UNSPECIFIED)))).await;
+        let places = if self.has_account(only, login) { &contacts.known_names } else { &contacts.new_names };
+        let turn = places.take(party_of(party)).await;
         let _turn = turn.map_err(|full| LoginFailure::Unavailable(full.to_string()))?;
         let (mut unknown, mut failure) = (None, None);
         for directory in all {

@@ -5,7 +5,7 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ground::cost::Mutex;
-use ground::workers::places::{WorkLimits, WorkSlots};
+use ground::workers::places::{Party, WorkLimits, WorkSlots};
 use protocol::Timestamp;
 use protocol::record::governed::LdapDirectory;
 use rustls::ClientConfig;
@@ -19,6 +19,10 @@ use crate::proxy::Trust;
 const KNOWN_NAMES: WorkLimits = WorkLimits { places: 32, places_each: 16, waiting: 1024, waiting_each: 256 };
 /// The same for other names. Anybody can invent those without limit, so they have a line of their own.
 const NEW_NAMES: WorkLimits = WorkLimits { places: 16, places_each: 8, waiting: 1024, waiting_each: 256 };
+/// The log-ins that a site sends to authorities at the same time, with and without an account. An authority serves eight
+/// requests of a site at a time, so two stay free for blobs and changes.
+const KNOWN_ON_LINK: WorkLimits = WorkLimits { places: 4, places_each: 2, ..KNOWN_NAMES };
+const NEW_ON_LINK: WorkLimits = WorkLimits { places: 2, places_each: 1, ..NEW_NAMES };
 /// Accounts are written under one of so many locks.
 const LOCKS: usize = 16;
 
@@ -43,6 +47,8 @@ pub(super) struct Contacts {
     directories: Mutex<BTreeMap<u32, DirectoryContact>>,
     pub(super) known_names: WorkSlots,
     pub(super) new_names: WorkSlots,
+    pub(super) known_on_link: WorkSlots,
+    pub(super) new_on_link: WorkSlots,
     /// Two first log-ins of one person must not each make a verifier: the second would end the first.
     pub(super) writing: [tokio::sync::Mutex<()>; LOCKS],
     /// When a log-in last got no answer, by the monotonic clock, and whether it had to wait for that. By directory; `None` is
@@ -54,8 +60,14 @@ impl Default for Contacts {
     fn default() -> Self {
         let (directories, writing, unanswered) = Default::default();
         let (known_names, new_names) = (WorkSlots::new(KNOWN_NAMES), WorkSlots::new(NEW_NAMES));
-        Self { directories, known_names, new_names, writing, unanswered }
+        let (known_on_link, new_on_link) = (WorkSlots::new(KNOWN_ON_LINK), WorkSlots::new(NEW_ON_LINK));
+        Self { directories, known_names, new_names, known_on_link, new_on_link, writing, unanswered }
     }
+}
+
+/// Whose share of the places a log-in uses.
+pub(super) fn party_of(address: Option<std::net::IpAddr>) -> Party {
+    Party::Address(address.unwrap_or(std::net::Ipv6Addr::UNSPECIFIED.into()))
 }
 
 impl Contacts {
@@ -72,11 +84,11 @@ impl Authenticator {
     /// The purpose under which the passwords of search accounts are sealed.
     pub const SEARCH_PASSWORD: &str = "ldap-search-password";
 
-    /// Where a search password may be sent. It does not open for other servers, or for weaker encryption.
+    /// Where a search password may be sent. It does not open for other servers, weaker encryption or other certificates.
     #[must_use]
     pub fn search_password_binding(directory: &LdapDirectory) -> String {
-        let LdapDirectory { servers, referral_servers, plain, insecure, bind_dn, .. } = directory;
-        serde_json::json!([servers, referral_servers, plain, insecure, bind_dn]).to_string()
+        let LdapDirectory { servers, referral_servers, plain, insecure, bind_dn, certificates, .. } = directory;
+        serde_json::json!([servers, referral_servers, plain, insecure, bind_dn]).to_string() + certificates
     }
 
     /// Where a search password is kept. Governed kinds name their secrets in this way.

@@ -110,7 +110,7 @@ impl GovernedResource for WorkloadTrustKind {
         new: &WorkloadTrust,
     ) -> Result<(), DirectoryError> {
         let (book, robot) = (context.book, &new.robot);
-        let is_new_robot = old.is_none_or(|old| old.robot != *robot);
+        let is_new_robot = old.is_none_or(|old| old.robot != *robot || old.disabled);
         if book.scope_of_trust(new).is_none() || (is_new_robot && !new.disabled && book.robot_of(robot).is_none()) {
             return Err(invalid(match robot.strip_prefix(&robot_prefix(book)) {
                 Some(short) => format!("name the robot without its prefix: {short}"),
