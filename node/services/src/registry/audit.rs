@@ -11,7 +11,7 @@ use super::security::PullRefusal;
 use crate::auth::Actor;
 use crate::policy::{Permission, Permit, ProjectPermit, PullRight, Resource, Sight, SystemPermit, Verb};
 use storage::audit::{
-    AuditDraft, AuditError, AuditEvent, AuditFilter, AuditOrder, AuditPage, AuditResource, EventType,
+    AuditDraft, AuditError, AuditEvent, AuditFilter, AuditOrder, AuditPage, AuditResource, EventType, PullKind,
 };
 use storage::meta::{Credential, Operation};
 
@@ -111,12 +111,18 @@ impl Registry {
         objection: Option<&str>,
         request: &Arc<str>,
     ) {
-        if !self.audit_sink().writes(EventType { operation: Operation::Pull, kind: AuditResource::Artifact }) {
-            return;
-        }
-        let after = objection
-            .map_or_else(|| json!({ "digest": digest }), |text| json!({ "digest": digest, "objection": text }));
-        self.note(permit.actor(), request, AuditEvent { after: Some(after), ..self.pull_event(permit, reference) });
+        let Actor { name, via } = permit.actor();
+        let kind = PullKind {
+            actor: Arc::clone(name),
+            credential: via.credential,
+            address: via.address,
+            repository: permit.repository().clone(),
+            scope: permit.project(),
+            tag: if let Reference::Tag(tag) = reference { Some(tag.clone()) } else { None },
+            digest: *digest,
+            objection: objection.map(Box::from),
+        };
+        self.audit_sink().note_pull(kind, self.clock.now(), request);
     }
 
     /// Notes that a gate or a denial refused a pull. Runtimes repeat it, so repeats are counted.

@@ -10,6 +10,7 @@
 //! - [`verify()`]: walks everything and names the first place where it was changed;
 //! - [`purge`]: removing old entries so that the rest still proves itself;
 //! - [`sink`]: the queue of what is no transaction, and which types are switched off;
+//! - `pulls`: summaries of pulls;
 //! - [`index`]: finding entries; can be made again from the files at any time;
 //! - [`parameters`]: how a purge is requested;
 //! - [`handle`]: all of it, for the floors above.
@@ -26,6 +27,7 @@ pub mod log;
 #[cfg(test)]
 mod measure_tests;
 pub mod parameters;
+mod pulls;
 pub mod purge;
 pub mod sink;
 #[cfg(test)]
@@ -43,6 +45,7 @@ pub use handle::{Audit, AuditParts};
 pub use index::{AuditFilter, AuditIndex, AuditOrder, AuditPage, TextMatch};
 pub use log::{AuditLog, HEAD, Head};
 pub use parameters::{LONGEST_RETENTION, PurgeParameters};
+pub use pulls::PullKind;
 pub use purge::{PurgeReport, PurgeRules};
 pub use sink::AuditSink;
 pub use verify::{AuditChainReport, verify};

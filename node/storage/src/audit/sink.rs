@@ -1,7 +1,7 @@
 //! What is no transaction on its way into the log: log-ins, refusals, pulls. And which types are not written at all.
 //!
-//! What strangers can cause again and again (wrong passwords, refusals, pulls of one image) is told when it first happens,
-//! and what follows of the same name and address within a minute in one entry, with its count.
+//! What strangers can cause again and again (wrong passwords, refusals) is told when it first happens,
+//! and what follows of the same name and address within a minute in one entry, with its count. Pulls leave summaries (`pulls`).
 //!
 //! Owns a bounded queue in memory: what is in it when the process is killed is lost, as `docs/durability.md` says. Who
 //! notes something never waits; when the queue is full the note is dropped and counted, and the log says how many were.
@@ -18,8 +18,9 @@ use serde_json::json;
 
 use super::entry::{AuditDraft, AuditEvent};
 use super::log::of_the_node;
+use super::pulls::{PullKind, PullSummaries};
 use super::words::{AuditResource, EventType};
-use crate::meta::Operation;
+use crate::meta::{Credential, Operation};
 
 /// Most entries that wait; each is at most a few kilobytes.
 const WAITING: usize = 8192;
@@ -30,9 +31,21 @@ const COUNTED: Duration = Duration::from_secs(60);
 /// Names and addresses told apart in that time; the rest is told together.
 const APART: usize = 256;
 
+/// The resource of the entry for those beyond.
+pub(super) const OTHERS: &str = "more names and addresses than are told apart";
+
+const PULL: EventType = EventType { operation: Operation::Pull, kind: AuditResource::Artifact };
+
 /// The way into the log for what is no transaction. Cheap to clone; all clones are one.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct AuditSink(Arc<Mutex<Queue>>);
+
+impl Default for AuditSink {
+    fn default() -> Self {
+        let pulls = [PullSummaries::of_accounts(), PullSummaries::of_strangers()];
+        Self(Arc::new(Mutex::new(Queue { pulls, ..Queue::default() })))
+    }
+}
 
 #[derive(Debug, Default)]
 struct Queue {
@@ -44,7 +57,11 @@ struct Queue {
     latest: Timestamp,
     repeated: Repeated,
     /// Apart from the rest, so that a busy cluster does not hide who guesses passwords.
-    pulls: Repeated,
+    refused_pulls: Repeated,
+    /// Of accounts, and of strangers.
+    pulls: [PullSummaries; 2],
+    /// The time by which [`AuditSink::take`] judges whether a minute of pulls is over.
+    due: Timestamp,
 }
 
 /// What entries share that are counted together: type, name or image, address, project.
@@ -93,7 +110,7 @@ impl Repeated {
             let mut last = draft;
             (last.act.actor, last.act.via.address, last.told.after) = ("anonymous".into(), None, None);
             (last.told.project, last.told.scope) = (None, None);
-            last.told.resource = "more names and addresses than are told apart".into();
+            last.told.resource = OTHERS.into();
             self.others = Some(Again { last, count });
         }
         None
@@ -124,7 +141,7 @@ impl Queue {
     }
 
     fn tell_repeated(&mut self, now: Timestamp) {
-        self.repeated.take_if_over(now).chain(self.pulls.take_if_over(now)).for_each(|draft| self.note(draft));
+        self.repeated.take_if_over(now).chain(self.refused_pulls.take_if_over(now)).for_each(|draft| self.note(draft));
     }
 }
 
@@ -149,7 +166,7 @@ impl AuditSink {
         let mut queue = self.queue();
         queue.tell_repeated(draft.act.at);
         let first = if draft.told.operation == Operation::Pull {
-            queue.pulls.count(Arc::from(&*draft.told.resource), draft)
+            queue.refused_pulls.count(Arc::from(&*draft.told.resource), draft)
         } else {
             queue.repeated.count(Arc::clone(&draft.act.actor), draft)
         };
@@ -158,15 +175,33 @@ impl AuditSink {
         }
     }
 
+    /// Notes that a manifest was pulled. It is never dropped: without room in the queue, it waits in its summary.
+    pub fn note_pull(&self, kind: PullKind, at: Timestamp, request: &Arc<str>) {
+        let mut queue = self.queue();
+        if queue.off.contains(&PULL) {
+            return;
+        }
+        // Half of the queue stays free for log-ins and refusals.
+        let has_room = queue.waiting.len() < WAITING / 2;
+        let is_stranger = kind.credential == Credential::None;
+        if let Some(first) = queue.pulls[usize::from(is_stranger)].count(kind, (at, request), has_room) {
+            queue.note(first);
+        }
+    }
+
     /// Has what came again told, when its minute is over.
     pub(super) fn tell_repeated(&self, now: Timestamp) {
-        self.queue().tell_repeated(now);
+        let mut queue = self.queue();
+        queue.tell_repeated(now);
+        queue.due = now;
     }
 
     /// Whether that is to be done.
     pub(super) fn has_repeated(&self, now: Timestamp) -> bool {
         let queue = self.queue();
-        queue.repeated.is_over(now) || queue.pulls.is_over(now)
+        queue.repeated.is_over(now)
+            || queue.refused_pulls.is_over(now)
+            || queue.pulls.iter().any(|pulls| pulls.is_over(now))
     }
 
     /// The types that are not written from now on, whatever their source. What the log says of itself always is.
@@ -190,7 +225,7 @@ impl AuditSink {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         let queue = self.queue();
-        queue.waiting.is_empty() && queue.dropped == 0
+        queue.waiting.is_empty() && queue.dropped == 0 && !queue.pulls.iter().any(PullSummaries::has_ended)
     }
 
     /// The time of the last note.
@@ -203,6 +238,11 @@ impl AuditSink {
         let mut queue = self.queue();
         let count = queue.waiting.len().min(limit);
         let mut taken: Vec<_> = queue.waiting.drain(..count).collect();
+        let now = queue.due;
+        for pulls in &mut queue.pulls {
+            let room = limit - taken.len();
+            taken.extend(std::iter::from_fn(|| pulls.next_summary(now)).take(room));
+        }
         if queue.dropped > 0 && queue.waiting.is_empty() {
             let dropped = std::mem::take(&mut queue.dropped);
             let told = AuditEvent {

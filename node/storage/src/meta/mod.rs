@@ -133,7 +133,7 @@ pub struct ActorOrigin {
 }
 
 /// What an actor showed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Credential {
     /// Nothing; or the node acts by itself.
