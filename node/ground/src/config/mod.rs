@@ -343,7 +343,7 @@ pub struct Storage {
     pub key: Option<PathBuf>,
     /// When data is forced to the disk.
     pub sync: Sync,
-    /// Memory for the metadata engine's page cache.
+    /// Memory for the metadata engine's page cache. The tags and manifests that are pulled may take as much again.
     pub metadata_cache: ByteSize,
     /// Size of a reserve file that is deleted when the disk is full, so that deletes and GC can still commit.
     pub ballast: ByteSize,

@@ -16,8 +16,8 @@ use storage::meta::{ManifestPulls, MetaError, MetaStore};
 /// Most different things counted between two batches: some megabytes.
 const MAX_COUNTED: usize = 16_384;
 
-/// Most of them in one intent.
-const BATCH: usize = 256;
+/// Most of them in one intent: a push waits about 10 ms behind it.
+const BATCH: usize = 2048;
 
 type Key = (RepositoryName, Digest, Option<Tag>);
 
@@ -68,6 +68,8 @@ impl PullLog {
         let pulled =
             |((repository, digest, tag), (count, last))| ManifestPulls { repository, digest, tag, count, last };
         let mut waiting: Vec<ManifestPulls> = counted.into_iter().map(pulled).collect();
+        // In the order of the rows, so that each page is written once.
+        waiting.sort_unstable_by(|a, b| (&a.repository, &a.digest).cmp(&(&b.repository, &b.digest)));
         let repositories = waiting.iter().map(|pulls| pulls.repository.clone()).collect();
         while !waiting.is_empty() {
             let batch = waiting.split_off(waiting.len().saturating_sub(BATCH));

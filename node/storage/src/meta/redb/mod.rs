@@ -20,10 +20,12 @@ mod intents;
 mod packing;
 mod prune;
 mod publish;
+mod pull_reads;
 mod reads;
 mod records;
 mod referring;
 mod remote;
+mod row_cache;
 mod set;
 mod shared;
 mod shelf;
@@ -88,7 +90,7 @@ pub struct OpenRedb {
     pub fs: Arc<dyn FileSystem>,
     /// The database file; created, with its tables, when it is not there. Its directory must be.
     pub path: PathBuf,
-    /// Bytes of pages kept in memory.
+    /// Bytes of pages kept in memory. The rows of pulls may take as much again.
     pub cache: usize,
     /// Whether commits survive a power cut. Off for tests and throw-away nodes alone.
     pub sync: bool,
@@ -307,7 +309,7 @@ impl MetaStore for RedbMeta {
         repository: &'a RepositoryName,
         reference: &'a Reference,
     ) -> Answer<'a, Option<StoredManifest>> {
-        self.read(|view| view.manifest(repository, reference))
+        Box::pin(ready(self.shared.read_for_pull(|rows| rows.manifest(repository, reference)).map_err(MetaError::from)))
     }
 
     fn pinned_blobs<'a>(&'a self, repository: &'a RepositoryName, manifest: &'a Digest) -> Answer<'a, Vec<Digest>> {
@@ -328,7 +330,7 @@ impl MetaStore for RedbMeta {
     }
 
     fn blob<'a>(&'a self, repository: &'a RepositoryName, digest: &'a Digest) -> Answer<'a, Option<BlobRow>> {
-        self.read(|view| view.blob(repository, digest))
+        Box::pin(ready(self.shared.read_for_pull(|rows| rows.blob(repository, digest)).map_err(MetaError::from)))
     }
 
     fn held<'a>(&'a self, digest: &'a Digest) -> Answer<'a, Option<BlobRow>> {
@@ -348,7 +350,7 @@ impl MetaStore for RedbMeta {
     }
 
     fn scope<'a>(&'a self, project: &'a ProjectName) -> Answer<'a, Option<ScopeId>> {
-        self.read(|view| view.scope(project))
+        Box::pin(ready(self.shared.read_for_pull(|rows| rows.scope(project)).map_err(MetaError::from)))
     }
 
     fn holds_manifest<'a>(&'a self, at: &'a LinkOf, digest: &'a Digest) -> Answer<'a, bool> {

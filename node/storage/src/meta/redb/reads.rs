@@ -1,6 +1,6 @@
 //! Reads: each in a read transaction of its own, on the calling thread, beside whatever is being written.
 //!
-//! Owns no state. A read opens only the tables it needs: opening one costs as much as a lookup.
+//! Owns no state. The reads of pulls are in `pull_reads`. A read opens only the tables it needs: opening one costs as much as a lookup.
 
 use protocol::record::{RecordId, ScopeId, StoredRecord};
 use protocol::view::{ProjectFacts, Topic, TopicView};
@@ -9,10 +9,10 @@ use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, T
 use super::failure::Failure;
 use super::records::{self, Library};
 use super::tables::{self, Kind, StoredCandidate, StoredRepository, TOTALS, View};
-use crate::meta::rows::{self, HeldRow, LinkRow, ManifestRow, PartsRow, ProjectRow, TagRow, Totals};
+use crate::meta::rows::{self, HeldRow, LinkRow, PartsRow, ProjectRow, TagRow, Totals};
 use crate::meta::{
-    BlobRow, Candidate, Conflict, Counts, Event, LinkOf, Listing, MAX_HEADS, Page, RecordAt, Referrer, StoredManifest,
-    StoredProject, TagVersion, TextRoom, Verdict, pushed_as,
+    BlobRow, Candidate, Conflict, Counts, Event, LinkOf, Listing, MAX_HEADS, Page, RecordAt, Referrer, StoredProject,
+    TagVersion, TextRoom, Verdict, pushed_as,
 };
 
 /// What [`crate::meta::MetaStore::hold_blob`] finds before it decides whether to write.
@@ -44,31 +44,12 @@ impl View {
         Ok(self.usage()?.get::<rows::UsageRow>(&project.key())?.unwrap_or_default().bytes)
     }
 
-    pub(super) fn scope(&self, name: &ProjectName) -> Result<Option<ScopeId>, Failure> {
-        Ok(self.projects()?.get::<ProjectRow>(name.as_str().as_bytes())?.map(|row| row.scope))
-    }
-
     /// The digest a reference names.
     pub(super) fn referred(&self, at: &StoredRepository, reference: &Reference) -> Result<Option<Digest>, Failure> {
         match reference {
             Reference::Digest(digest) => Ok(Some(*digest)),
             Reference::Tag(tag) => Ok(self.tags()?.get::<TagRow>(&tables::tag(at, tag))?.map(|row| row.digest)),
         }
-    }
-
-    pub(super) fn manifest(
-        &self,
-        repository: &RepositoryName,
-        reference: &Reference,
-    ) -> Result<Option<StoredManifest>, Failure> {
-        let Some(at) = self.named(repository)? else { return Ok(None) };
-        let Some(digest) = self.referred(&at, reference)? else { return Ok(None) };
-        let Some(row) = self.manifests()?.get::<ManifestRow>(&tables::item(&at, &digest))? else {
-            return Ok(None);
-        };
-        let (table, key) = (self.manifest_bytes()?, digest.to_key());
-        let Some(bytes) = table.raw(&key)? else { return Err(table.damaged(&key, "the bytes are gone")) };
-        Ok(Some(StoredManifest { digest, media_type: row.media_type, bytes }))
     }
 
     /// Whether the bytes of a manifest are held for a project, whatever its name means.
@@ -169,14 +150,6 @@ impl View {
             Ok(found.len() < limit)
         })?;
         Ok(found)
-    }
-
-    pub(super) fn blob(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<BlobRow>, Failure> {
-        let Some(at) = self.named(repository)? else { return Ok(None) };
-        if !self.links()?.has(&tables::item(&at, digest))? {
-            return Ok(None);
-        }
-        Ok(Some(self.held()?.promised::<HeldRow>(&digest.to_key())?.blob))
     }
 
     pub(super) fn held_row(&self, digest: &Digest) -> Result<Option<BlobRow>, Failure> {

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use super::backend::{End, Fate, Frozen, OnDisk};
 use super::failure::Failure;
+use super::row_cache::RowCache;
 use super::tables::View;
 use crate::health::Health;
 use crate::meta::{Author, MetaError};
@@ -26,6 +27,7 @@ pub(super) struct Shared {
     file: Arc<dyn File>,
     sync: bool,
     cache: usize,
+    pub(super) rows: RowCache,
     pub(super) health: Health,
     pub(super) author: Author,
     /// By the acts of trust that are committed.
@@ -74,6 +76,7 @@ impl Shared {
             file,
             sync,
             cache,
+            rows: RowCache::new(cache),
             health,
             author,
             trust,
@@ -122,6 +125,12 @@ impl Shared {
     pub(super) fn fail(&self, failure: &Failure) -> bool {
         // Readers wait for the few milliseconds it takes, instead of meeting the failed engine.
         let mut open = self.open.write().unwrap_or_else(PoisonError::into_inner);
+        let goes_on = self.open_again(&mut open, failure);
+        self.rows.clear();
+        goes_on
+    }
+
+    fn open_again(&self, open: &mut Open, failure: &Failure) -> bool {
         if failure.is_full() && open.fate.end() == Some(End::NoRoom) {
             match Open::on_disk(Arc::clone(&self.file), self.sync, self.cache) {
                 Ok(again) => {

@@ -242,21 +242,27 @@ impl Writing<'_> {
 
     /// See [`crate::meta::MetaStore::note_pulls`].
     pub(super) fn note_pulls(&mut self, pulls: &[ManifestPulls]) -> Result<(), Failure> {
-        for ManifestPulls { repository, digest, tag, count, last } in pulls {
-            let Some((_, at)) = self.tables.named(repository)? else { continue };
-            let key = tables::item(&at, digest);
-            let Some(mut row) = self.tables.manifests.get::<ManifestRow>(&key)? else { continue };
-            row.pulled = row.pulled.max(Some(*last));
-            self.tables.manifests.put(&key, &row)?;
-            self.change_repository(&at, |row| {
-                row.pulls = row.pulls.saturating_add(*count);
+        for pulls in pulls.chunk_by(|one, next| one.repository == next.repository) {
+            let Some((_, at)) = self.tables.named(&pulls[0].repository)? else { continue };
+            let (mut sum, mut latest) = (0_u64, None);
+            for ManifestPulls { digest, tag, count, last, .. } in pulls {
+                let key = tables::item(&at, digest);
+                let Some(mut row) = self.tables.manifests.get::<ManifestRow>(&key)? else { continue };
                 row.pulled = row.pulled.max(Some(*last));
-            })?;
-            let Some(tag) = tag else { continue };
-            let key = tables::tag(&at, tag);
-            let Some(mut row) = self.tables.tags.get::<TagRow>(&key)? else { continue };
-            row.pulled = row.pulled.max(Some(*last));
-            self.tables.tags.put(&key, &row)?;
+                self.tables.manifests.put_pull_time(&key, &row)?;
+                (sum, latest) = (sum.saturating_add(*count), latest.max(Some(*last)));
+                let Some(tag) = tag else { continue };
+                let key = tables::tag(&at, tag);
+                let Some(mut row) = self.tables.tags.get::<TagRow>(&key)? else { continue };
+                row.pulled = row.pulled.max(Some(*last));
+                self.tables.tags.put_pull_time(&key, &row)?;
+            }
+            if latest.is_some() {
+                self.change_repository(&at, |row| {
+                    row.pulls = row.pulls.saturating_add(sum);
+                    row.pulled = row.pulled.max(latest);
+                })?;
+            }
         }
         Ok(())
     }

@@ -20,6 +20,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::failure::Failure;
+use super::row_cache::{ChangedKeys, PullTable};
 use crate::meta::{Listing, ListingRange, rows};
 
 /// Every table maps bytes to bytes; the functions below and the row types of [`rows`] say which.
@@ -30,7 +31,7 @@ pub(super) type Reading = ReadOnlyTable<&'static [u8], &'static [u8]>;
 pub(super) type Writable<'t> = Table<'t, &'static [u8], &'static [u8]>;
 
 macro_rules! tables {
-    ($($(#[$doc:meta])+ $field:ident = $name:literal;)+) => {
+    ($($(#[$doc:meta])+ $field:ident = $name:literal $(, $kept:ident)?;)+) => {
         /// All tables of one transaction.
         #[derive(Debug)]
         pub(super) struct Tables<T> {
@@ -50,7 +51,14 @@ macro_rules! tables {
         impl<'t> Tables<Writable<'t>> {
             /// Opens all tables for writing; makes those that are not there.
             pub(super) fn write(transaction: &'t WriteTransaction) -> Result<Self, Failure> {
-                Ok(Self { $($field: Rows::new(transaction.open_table(TableDefinition::new($name))?, $name),)+ })
+                let mut all = Self { $($field: Rows::new(transaction.open_table(TableDefinition::new($name))?, $name),)+ };
+                $($(all.$field.changed_keys = Some((PullTable::$kept, ChangedKeys::default()));)?)+
+                Ok(all)
+            }
+
+            /// The keys that were written or removed in the tables whose rows are kept in memory.
+            pub(super) fn take_changed_keys(&mut self) -> Vec<(PullTable, ChangedKeys)> {
+                [$(self.$field.changed_keys.take()),+].into_iter().flatten().collect()
             }
 
             /// Whether a row was written or removed.
@@ -60,6 +68,13 @@ macro_rules! tables {
         }
 
         impl View {
+            /// Opens a table whose rows are kept in memory.
+            pub(super) fn pull_table(&self, table: PullTable) -> Result<Rows<Reading>, Failure> {
+                match table {
+                    $($(PullTable::$kept => self.$field(),)?)+
+                }
+            }
+
             $($(#[$doc])+ #[allow(dead_code, reason = "made for every table, read on its own or not")]
             pub(super) fn $field(&self) -> Result<Rows<Reading>, Failure> {
                 Ok(Rows::new(self.0.open_table(TableDefinition::new($name))?, $name))
@@ -106,12 +121,12 @@ tables! {
     /// [`position`] of the last change of an entry → its key, as it is.
     entry_changes = "entry_changes_1";
     /// Project → [`rows::ProjectRow`].
-    projects = "projects_1";
+    projects = "projects_1", Projects;
     /// [`ProjectNumber`] → the scope of the project.
     numbered_scopes = "project_numbers_1";
     /// Project → the [`ProjectNumber`] of the one that has the name now. Who asks by name finds what is in a project by this row
     /// alone.
-    named_projects = "projects_named_1";
+    named_projects = "projects_named_1", NamedProjects;
     /// [`ProjectNumber`] → [`rows::UsageRow`].
     usage = "project_usage_2";
     /// [`counted`] → how many of the project's repositories have it published, eight bytes.
@@ -127,15 +142,15 @@ tables! {
     /// [`shelved`] → digest of an artifact that is listed, by repository, the one pushed last first.
     shelf = "artifact_shelf_2";
     /// [`tag`] → [`rows::TagRow`].
-    tags = "tags_2";
+    tags = "tags_2", Tags;
     /// [`tag_of`] → nothing: the tags that name a manifest.
     tags_of = "tags_by_digest_2";
     /// [`item`] of a manifest → [`rows::ManifestRow`].
-    manifests = "manifests_2";
+    manifests = "manifests_2", Manifests;
     /// [`absent`] → how it is listed (`remote.rs`): manifests that are alive and have no bytes here.
     absent = "manifests_absent_2";
     /// Digest → the bytes of a manifest, once for all repositories.
-    manifest_bytes = "manifest_bytes_1";
+    manifest_bytes = "manifest_bytes_1", ManifestBytes;
     /// [`item`] of a manifest → [`rows::PartsRow`].
     parts = "manifest_parts_2";
     /// [`pin`] → nothing: which manifests of a repository need a blob of it.
@@ -149,9 +164,9 @@ tables! {
     /// [`tag_of`] of the same → nothing.
     losers_of = "tag_losers_by_digest_2";
     /// [`item`] of a blob → [`rows::LinkRow`].
-    links = "links_2";
+    links = "links_2", Links;
     /// Digest → [`rows::HeldRow`].
-    held = "held_1";
+    held = "held_1", Held;
     /// [`holder`] → nothing: which repositories hold bytes, and as what.
     holders = "holders_2";
     /// [`referrer`] → [`crate::meta::Referrer`].
@@ -288,12 +303,12 @@ pub(super) fn repository(at: &StoredRepository) -> Vec<u8> {
 
 /// A tag of a repository.
 pub(super) fn tag(at: &StoredRepository, tag: &Tag) -> Vec<u8> {
-    join(&[&repository(at), tag.as_str().as_bytes()])
+    join(&[&at.project.key(), at.name.as_str().as_bytes(), b"\0", tag.as_str().as_bytes()])
 }
 
 /// Something with a digest in a repository; also what [`tag_of`] begins with.
 pub(super) fn item(at: &StoredRepository, digest: &Digest) -> Vec<u8> {
-    join(&[&repository(at), &digest.to_key()])
+    join(&[&at.project.key(), at.name.as_str().as_bytes(), b"\0", &digest.to_key()])
 }
 
 /// A manifest that is wanted here. By name, since it is asked for by that.
@@ -443,11 +458,13 @@ pub(super) struct Rows<T> {
     table: T,
     name: &'static str,
     changed: bool,
+    /// Set in a write transaction, for a table whose rows are kept in memory.
+    changed_keys: Option<(PullTable, ChangedKeys)>,
 }
 
 impl<T> Rows<T> {
     const fn new(table: T, name: &'static str) -> Self {
-        Self { table, name, changed: false }
+        Self { table, name, changed: false, changed_keys: None }
     }
 
     /// The error for a row that can't be read.
@@ -612,15 +629,30 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
 }
 
 impl Rows<Writable<'_>> {
+    fn note_change(&mut self, key: &[u8]) {
+        self.changed = true;
+        if let Some((_, keys)) = &mut self.changed_keys {
+            keys.add(key);
+        }
+    }
+
     /// Writes a row.
     pub(super) fn put<V: Serialize>(&mut self, key: &[u8], row: &V) -> Result<(), Failure> {
         let value = rows::encode(row).ok_or_else(|| self.damaged(key, "the row can't be written"))?;
         self.put_raw(key, &value)
     }
 
+    /// Writes a row of which only the time of the last pull has changed. Pulls don't read that, so they keep their copy.
+    pub(super) fn put_pull_time<V: Serialize>(&mut self, key: &[u8], row: &V) -> Result<(), Failure> {
+        let changed_keys = self.changed_keys.take();
+        let written = self.put(key, row);
+        self.changed_keys = changed_keys;
+        written
+    }
+
     /// Writes bytes as they are.
     pub(super) fn put_raw(&mut self, key: &[u8], value: &[u8]) -> Result<(), Failure> {
-        self.changed = true;
+        self.note_change(key);
         self.table.insert(key, value)?;
         Ok(())
     }
@@ -633,7 +665,9 @@ impl Rows<Writable<'_>> {
     /// Removes a row; whether there was one.
     pub(super) fn remove(&mut self, key: &[u8]) -> Result<bool, Failure> {
         let there = self.table.remove(key)?.is_some();
-        self.changed |= there;
+        if there {
+            self.note_change(key);
+        }
         Ok(there)
     }
 
@@ -664,6 +698,9 @@ impl Rows<Writable<'_>> {
             false
         })?;
         self.changed |= removed;
+        if let Some((_, keys)) = &mut self.changed_keys {
+            *keys = ChangedKeys::All;
+        }
         Ok(())
     }
 }

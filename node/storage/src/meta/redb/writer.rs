@@ -216,7 +216,9 @@ impl Writer {
                     // Nothing to make durable, so no sync to wait for.
                     return Ok(transaction.abort()?);
                 }
+                let committing = self.shared.rows.begin_commit(ended.changed_keys);
                 transaction.commit()?;
+                drop(committing);
                 self.shared.put_trust(ended.trust);
                 self.shared.images.lock().unwrap_or_else(std::sync::PoisonError::into_inner).merge(ended.images);
                 self.shared.commits.send_modify(|commits| *commits += 1);

@@ -14,6 +14,7 @@ use redb::{ReadableTable, WriteTransaction};
 
 use super::failure::Failure;
 use super::records;
+use super::row_cache::{ChangedKeys, PullTable};
 use super::tables::{
     self, CLOCK, Kind, PEN, ProjectNumber, StoredCandidate, StoredRepository, TOTALS, Tables, Writable,
 };
@@ -45,6 +46,7 @@ pub(super) struct Writing<'t> {
 pub(super) struct Ended {
     /// Whether there is anything to commit.
     pub(super) changed: bool,
+    pub(super) changed_keys: Vec<(PullTable, ChangedKeys)>,
     pub(super) images: crate::meta::ImageChanges,
     /// What is trusted from then on.
     pub(super) trust: Arc<MeshTrust>,
@@ -88,7 +90,8 @@ impl<'t> Writing<'t> {
             self.tables.author.put(PEN, &self.pen)?;
             self.tables.author.put(CLOCK, &self.pen.last)?;
         }
-        Ok(Ended { changed: self.tables.changed(), images: self.images, trust: self.trust })
+        let changed_keys = self.tables.take_changed_keys();
+        Ok(Ended { changed: self.tables.changed(), changed_keys, images: self.images, trust: self.trust })
     }
 
     /// Notes that something was pushed to a repository.
