@@ -1,7 +1,7 @@
 //! Upload sessions: blobs that are still being received.
 //!
 //! An upload session is a file `uploads/<id>`, the tree over it `uploads/<id>.tree`, and a sidecar `uploads/<id>.session`
-//! that says whose it is and how far its hash has come. The sidecar is replaced by rename after each PATCH and at
+//! that says whose it is and how far its hash has come. The sidecar is extended or replaced after each PATCH and at
 //! checkpoints within a long one, so a session survives kill -9: after a restart it reports the last checkpoint, never
 //! more. A power cut may lose a session; nothing about one is promised across it.
 //!
@@ -232,7 +232,7 @@ impl Uploads {
             if let Some(forgotten) = given_up {
                 forgotten.discard();
             }
-            match claim.home.write_sidecar(&record, true) {
+            match claim.home.write_sidecar(&record, None) {
                 Ok(()) => Ok(record.info.clone()),
                 Err(error) => {
                     claim.discard();

@@ -209,7 +209,7 @@ impl Pen {
     }
 
     fn put(&mut self, record: Record) -> Result<(), StagingError> {
-        self.claim.home.write_sidecar(&record, false)?;
+        self.claim.home.write_sidecar(&record, Some(&self.saved))?;
         self.saved = Arc::new(record);
         self.claim.update(Arc::clone(&self.saved));
         Ok(())

@@ -1,7 +1,7 @@
 //! What is known of a session, and its sidecar file.
 //!
-//! The sidecar is written by the session's one writer and never synced: it is for kill -9. Its last 32 bytes are the
-//! BLAKE3 hash of the rest, so half a sidecar is none.
+//! The sidecar is written by the session's one writer and never synced: it is for kill -9. It holds one or two records, of which
+//! the last whole one counts. Each ends in its BLAKE3 hash, so half a record is none.
 
 use std::sync::Arc;
 
@@ -49,6 +49,16 @@ struct Sidecar {
     tree: TreeState,
 }
 
+impl Sidecar {
+    /// The whole record with which `bytes` begin, and what follows it.
+    fn take(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let (sidecar, sealed) = postcard::take_from_bytes::<Self>(bytes).ok()?;
+        let (seal, rest) = sealed.split_first_chunk::<32>()?;
+        (blake3::hash(&bytes[..bytes.len() - sealed.len()]) == *seal && sidecar.format == FORMAT)
+            .then_some((sidecar, rest))
+    }
+}
+
 impl Record {
     /// A session of no bytes.
     pub(super) fn new(id: UploadId, begin: NewUpload, created: Timestamp, expires: Timestamp) -> Self {
@@ -78,11 +88,8 @@ impl Record {
 
     /// Reads a sidecar an earlier process wrote; `None` when it is not one, whole and of this format.
     pub(super) fn decode(id: UploadId, bytes: &[u8]) -> Option<Self> {
-        let (bytes, seal) = bytes.split_last_chunk::<32>()?;
-        if blake3::hash(bytes) != *seal || bytes.first() != Some(&FORMAT) {
-            return None;
-        }
-        let sidecar: Sidecar = postcard::from_bytes(bytes).ok()?;
+        let (first, rest) = Sidecar::take(bytes)?;
+        let sidecar = Sidecar::take(rest).map_or(first, |(second, _)| second);
         let algorithm = sidecar.algorithm.parse().ok()?;
         Hasher::restore(algorithm, &sidecar.hash)?;
         let Sidecar { principal, repository, offset, created, expires, hash, tree, .. } = sidecar;
@@ -109,6 +116,12 @@ mod tests {
         assert_eq!((back.algorithm, back.origin), (Algorithm::Sha512, Origin::Earlier));
         for end in 0..bytes.len() {
             assert!(Record::decode(id.clone(), &bytes[..end]).is_none());
+        }
+        record.info.offset = 80_000;
+        let both = [bytes.clone(), record.encode().unwrap()].concat();
+        for end in bytes.len()..=both.len() {
+            let offset = Record::decode(id.clone(), &both[..end]).unwrap().info.offset;
+            assert_eq!(offset, if end == both.len() { 80_000 } else { 70_000 });
         }
         for at in 0..bytes.len() {
             let mut bad = bytes.clone();

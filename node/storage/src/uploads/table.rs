@@ -47,6 +47,8 @@ pub(super) struct Home {
     table: Mutex<Table>,
     /// Told whenever a claim ends.
     pub(super) released: Notify,
+    /// The places of uploads that write in long batches.
+    pub(super) long_batches: Arc<tokio::sync::Semaphore>,
 }
 
 #[derive(Debug, Default)]
@@ -169,7 +171,8 @@ impl Home {
         let OpenUploads { fs, dir, clock, entropy, scope, health, room, limits } = open;
         fs.create_dir_all(&dir)?;
         let (table, released) = (Mutex::default(), Notify::new());
-        let home = Self { fs, dir, clock, entropy, scope, health, room, limits, table, released };
+        let long_batches = Arc::new(tokio::sync::Semaphore::new(super::writer::LONG_WRITERS));
+        let home = Self { fs, dir, clock, entropy, scope, health, room, limits, table, released, long_batches };
         home.recover()?;
         Ok(home)
     }
@@ -364,13 +367,21 @@ impl Home {
         self.table().sessions.len() as u64
     }
 
-    /// Writes a session's sidecar: in one piece when there is none yet, else beside it and over it.
-    pub(super) fn write_sidecar(&self, record: &Record, first: bool) -> Result<(), StagingError> {
+    /// Writes a session's sidecar, which says `before` now. The first checkpoint is appended, since most uploads have no
+    /// other, and ext4 sends a file that replaces another to the disk. Later ones are written beside it and renamed over it.
+    pub(super) fn write_sidecar(&self, record: &Record, before: Option<&Record>) -> Result<(), StagingError> {
         let bytes = record.encode().map_err(io::Error::other)?;
         let path = self.path(&record.info.id, "session");
-        if first {
+        let Some(before) = before else {
             let file = self.fs.open(&path, Access::CreateNew);
             return file.and_then(|file| file.write_all_at(&bytes, 0)).map_err(StagingError::disk);
+        };
+        if before.info.offset == 0 {
+            let end = before.encode().map_err(io::Error::other)?.len() as u64;
+            // Nothing may follow half a record.
+            if let Some(file) = self.fs.open(&path, Access::Write).ok().filter(|file| file.len().ok() == Some(end)) {
+                return file.write_all_at(&bytes, end).map_err(StagingError::disk);
+            }
         }
         let new = self.path(&record.info.id, "session-new");
         let file = self.fs.open(&new, Access::Create).map_err(StagingError::disk)?;

@@ -13,6 +13,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use protocol::Digest;
 use protocol::seam::File;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::pen::Pen;
 use super::record::Record;
@@ -22,6 +23,12 @@ use super::{StagedBlob, StagingError};
 
 /// Bytes handed over at a time: whole groups of the tree, so that they are hashed where they lie.
 const BATCH: usize = 256 * 1024;
+
+/// The same for a few fast uploads. The pool idles during each hand-over, which a lone upload feels.
+const LONG_BATCH: usize = 2 << 20;
+pub(super) const LONG_WRITERS: usize = 2;
+/// An upload is fast when it has had to wait for the pool so often.
+const FAST_AFTER: u32 = 32;
 
 type Batch = Vec<u8>;
 type Burst = Pin<Box<dyn Future<Output = Result<(Box<Pen>, Batch), StagingError>> + Send + Sync>>;
@@ -35,6 +42,9 @@ pub struct Writer {
     desk: Desk,
     batch: Batch,
     spare: Batch,
+    /// How often a batch was full before the last one was written; `None` where checkpoints need short batches.
+    waits: Option<u32>,
+    long_batches: Option<OwnedSemaphorePermit>,
 }
 
 enum Desk {
@@ -68,6 +78,8 @@ impl Writer {
             desk: Desk::Closed(claim, record),
             batch: Batch::new(),
             spare: Batch::new(),
+            waits: Some(0),
+            long_batches: None,
         }
     }
 
@@ -86,6 +98,7 @@ impl Writer {
     /// At most so many bytes are lost when the process is killed. To be called before the first byte.
     #[must_use]
     pub fn saved_every(mut self, bytes: u64) -> Self {
+        self.waits = None;
         match &mut self.desk {
             Desk::Closed(claim, _) => claim.save_every(bytes),
             Desk::Open(_) | Desk::Writing(_) | Desk::Gone => {}
@@ -153,12 +166,30 @@ impl Writer {
             return Err(StagingError::TooLarge { limit });
         }
         while !bytes.is_empty() {
-            let take = bytes.len().min(BATCH - self.batch.len());
+            let full = if self.long_batches.is_some() { LONG_BATCH } else { BATCH };
+            let take = bytes.len().min(full - self.batch.len());
             self.batch.extend_from_slice(&bytes.split_to(take));
             self.info.offset += take as u64;
-            if self.batch.len() == BATCH {
+            if self.batch.len() == full {
+                self.note_wait().await?;
                 self.hand_over().await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Counts a wait if the last batch is not written yet, and asks for long batches after enough of them.
+    async fn note_wait(&mut self) -> Result<(), StagingError> {
+        let (Desk::Writing(burst), Some(waits), None) = (&mut self.desk, &mut self.waits, &self.long_batches) else {
+            return Ok(());
+        };
+        if let Poll::Ready(outcome) = std::future::poll_fn(|context| Poll::Ready(burst.as_mut().poll(context))).await {
+            self.desk = Desk::Gone;
+            return self.put_down(outcome);
+        }
+        *waits = waits.saturating_add(1);
+        if *waits >= FAST_AFTER {
+            self.long_batches = Arc::clone(&self.home.long_batches).try_acquire_owned().ok();
         }
         Ok(())
     }
