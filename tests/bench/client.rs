@@ -29,7 +29,7 @@ pub(crate) struct Client<'s> {
 impl<'s> Client<'s> {
     /// Opens the connection.
     pub(crate) fn connect(server: &'s Server) -> io::Result<Self> {
-        Ok(Self { server, connection: Connection::open(server.addr)? })
+        Ok(Self { server, connection: Connection::open_with(server.addr, &server.trust)? })
     }
 
     /// Fetches a blob and discards it; with `until`, leaves off then. Answers the bytes that arrived.

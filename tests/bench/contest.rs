@@ -4,7 +4,7 @@
 use std::io;
 
 use crate::load::Sample;
-use crate::server::{Contestant, Ground, Server};
+use crate::server::{Contestant, Ground, Server, Variant};
 
 /// The servers of one stage; those that could not be started or filled are there with the reason.
 pub(crate) struct Field(Vec<(Contestant, Result<Server, String>)>);
@@ -33,8 +33,14 @@ pub(crate) struct Spread {
 impl Field {
     /// Starts the contestants, each on an empty directory.
     pub(crate) fn start(ground: &Ground, stage: &str, who: &[Contestant]) -> Self {
+        Self::start_as(ground, stage, who, &Variant::default())
+    }
+
+    /// The same for a variant.
+    pub(crate) fn start_as(ground: &Ground, stage: &str, who: &[Contestant], variant: &Variant) -> Self {
         let start = |who: &Contestant| {
-            let server = Server::start(ground, stage, *who).map_err(|error| format!("not available: {error}"));
+            let server =
+                Server::start_as(ground, stage, *who, variant).map_err(|error| format!("not available: {error}"));
             complain(*who, &server);
             (*who, server)
         };

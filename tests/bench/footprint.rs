@@ -38,8 +38,8 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
         let result = start(ground, plan).map_err(|error| complain(report, "start to ready", Portolan, &error)).ok();
         let (clean, killed) = result.unzip();
         let what = format!("start to ready, {} tags", plan.tags);
-        report.bar(&what, "seconds, after a clean end", Bar::Below(1.0), " s", clean.flatten());
-        report.bar(&what, "seconds, after kill -9", Bar::Below(1.0), " s", killed.flatten());
+        report.bar(&what, "seconds, after a clean end", Bar::AtMost(0.1), " s", clean.flatten());
+        report.bar(&what, "seconds, after kill -9", Bar::AtMost(0.1), " s", killed.flatten());
         let size = fs::metadata(&ground.portolan).ok().map(|file| file.len() as f64 / 1e6);
         report.bar("stripped binary", "size", Bar::AtMost(25.0), " MB", Spread::of(size.into_iter()));
     }
@@ -54,8 +54,8 @@ fn memory(ground: &Ground, plan: &Plan, report: &mut Report) {
     type Weigh<'a> = &'a dyn Fn(Server) -> io::Result<(Server, Sample)>;
     let rows: [(&str, Weigh<'_>, f64); 3] = [
         ("idle", &idle, 32.0),
-        (&pulls, &|server| pull_at_once(ground, server, &pulled), 100.0),
-        (&pushes, &|server| push_all(&server, AT_ONCE, &pushed, plan.style).map(|sample| (server, sample)), 160.0),
+        (&pulls, &|server| pull_at_once(ground, server, &pulled), 48.0),
+        (&pushes, &|server| push_all(&server, AT_ONCE, &pushed, plan.style).map(|sample| (server, sample)), 80.0),
     ];
     for (what, weigh_it, limit) in rows {
         for who in [Portolan, Registry] {

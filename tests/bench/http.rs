@@ -4,9 +4,11 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::net::{RecvFlags, recv};
+use rustls::{ClientConfig, ClientConnection};
 
 use crate::load::now;
 
@@ -20,13 +22,49 @@ const SILENCE: Duration = Duration::from_secs(300);
 /// One connection to one server.
 pub(crate) struct Connection {
     addr: SocketAddr,
-    stream: TcpStream,
+    trust: Trust,
+    stream: Stream,
     /// Bytes received behind the last head and not yet consumed.
     ahead: Vec<u8>,
     sink: Vec<u8>,
     /// The server announced that it closes after the last answer.
     closing: bool,
 }
+
+/// A socket, with TLS for the few requests that prepare a server which speaks it.
+struct Stream {
+    socket: TcpStream,
+    tls: Option<ClientConnection>,
+}
+
+impl io::Read for Stream {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        match &mut self.tls {
+            Some(tls) => rustls::Stream::new(tls, &mut self.socket).read(buf),
+            None => self.socket.read(buf),
+        }
+    }
+}
+
+impl Stream {
+    fn write_all(&mut self, buf: &[u8]) -> io::Result<()> {
+        match &mut self.tls {
+            Some(tls) => rustls::Stream::new(tls, &mut self.socket).write_all(buf),
+            None => self.socket.write_all(buf),
+        }
+    }
+
+    /// Receives up to `sink.len()` bytes, and returns how many.
+    fn discard(&mut self, sink: &mut [u8]) -> io::Result<usize> {
+        if self.tls.is_some() {
+            return self.read(sink);
+        }
+        Ok(recv(&self.socket, sink, RecvFlags::TRUNC | RecvFlags::WAITALL)?.1)
+    }
+}
+
+/// Whom a client trusts; `None` for plain HTTP.
+pub(crate) type Trust = Option<Arc<ClientConfig>>;
 
 /// A response without its body.
 pub(crate) struct Head {
@@ -62,7 +100,14 @@ impl Head {
 impl Connection {
     /// Connects.
     pub(crate) fn open(addr: SocketAddr) -> io::Result<Self> {
-        Ok(Self { addr, stream: dial(addr)?, ahead: Vec::new(), sink: vec![0; DISCARD], closing: false })
+        Self::open_with(addr, &None)
+    }
+
+    /// Connects, with TLS if there is somebody to trust.
+    pub(crate) fn open_with(addr: SocketAddr, trust: &Trust) -> io::Result<Self> {
+        let tls = trust.clone().map(|config| ClientConnection::new(config, addr.ip().into()));
+        let stream = Stream { socket: dial(addr)?, tls: tls.transpose().map_err(io::Error::other)? };
+        Ok(Self { addr, trust: trust.clone(), stream, ahead: Vec::new(), sink: vec![0; DISCARD], closing: false })
     }
 
     /// Sends a request, its body given in pieces, and reads the head of the answer.
@@ -74,7 +119,7 @@ impl Connection {
         body: &[&[u8]],
     ) -> io::Result<Head> {
         if self.closing {
-            *self = Self::open(self.addr)?;
+            *self = Self::open_with(self.addr, &self.trust)?;
         }
         let length: usize = body.iter().map(|part| part.len()).sum();
         let mut out = format!("{method} {target} HTTP/1.1\r\nHost: {}\r\n", self.addr).into_bytes();
@@ -153,7 +198,7 @@ impl Connection {
                 break;
             }
             let want = left.min(DISCARD as u64) as usize;
-            let (_, n) = recv(&self.stream, &mut self.sink[..want], RecvFlags::TRUNC | RecvFlags::WAITALL)?;
+            let n = self.stream.discard(&mut self.sink[..want])?;
             if n == 0 {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, format!("{left} bytes of the body missing")));
             }

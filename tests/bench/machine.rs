@@ -24,15 +24,24 @@ pub(crate) fn describe(ground: &Ground) -> String {
     let commit = said(Path::new("git"), &["-C", env!("CARGO_MANIFEST_DIR"), "rev-parse", "--short", "HEAD"]);
     format!(
         "- Machine: {model}, {cores} cores, {memory}; Linux {}; the run's directory on {}\n\
-         - Portolan: {portolan}, commit {commit}; {}; {}; {}\n\
+         - Portolan: {portolan}, commit {commit}; {}; {}; {}; zot: {}\n\
          - Load average at the start: {}\n",
         read("/proc/sys/kernel/osrelease").trim(),
         file_system(&ground.dir),
         said(Path::new("/usr/sbin/nginx"), &["-v"]),
         said(Path::new("/usr/bin/docker-registry"), &["--version"]),
         said(Path::new("/usr/bin/skopeo"), &["--version"]),
+        tests::tools::locate("zot").map_or_else(|| "not available".to_owned(), |zot| version_of_zot(&zot)),
         load(),
     )
+}
+
+/// A zot that was built without its Makefile does not know its version, but Go does.
+fn version_of_zot(zot: &Path) -> String {
+    let modules = Command::new("go").args(["version", "-m"]).arg(zot).output().map(|output| output.stdout);
+    let modules = String::from_utf8_lossy(&modules.unwrap_or_default()).into_owned();
+    let version = modules.lines().find_map(|line| line.split_once("zot/v2\t")?.1.split('\t').next());
+    version.unwrap_or("version unknown").to_owned()
 }
 
 /// The load averages of 1, 5 and 15 minutes.

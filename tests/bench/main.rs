@@ -1,4 +1,4 @@
-//! `cargo bench-node`: Portolan beside nginx and docker-registry, in turns, on this machine. Owns the directory of the
+//! `cargo bench-node`: Portolan beside nginx, docker-registry and zot, in turns, on this machine. Owns the directory of the
 //! run, and with it everything the servers write; both are gone when it ends. The result, markdown for
 //! `docs/benchmarks.md`, goes to the standard output, progress to the error output.
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "tables and progress are what this tool is for")]
@@ -17,6 +17,7 @@ use crate::server::Ground;
 mod client;
 mod contest;
 mod data;
+mod engines;
 mod footprint;
 mod gate;
 mod http;
@@ -34,7 +35,9 @@ mod report;
 mod rights;
 mod server;
 mod surveys;
+mod tls;
 mod token;
+mod upkeep;
 
 fn main() -> ExitCode {
     if let Some(outcome) = records::child(std::env::args().skip(1)) {
@@ -101,7 +104,10 @@ fn measure(ground: &Ground, plan: &Plan) -> io::Result<String> {
     let mut machine = machine::describe(ground);
     let mut report = Report::default();
     pull::run(ground, plan, &mut report)?;
+    tls::run(ground, plan, &mut report)?;
+    upkeep::run(ground, plan, &mut report)?;
     push::run(ground, plan, &mut report)?;
+    engines::run(ground, plan, &mut report)?;
     footprint::run(ground, plan, &mut report)?;
     records::run(ground, plan, &mut report)?;
     rights::run(ground, plan, &mut report)?;

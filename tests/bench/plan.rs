@@ -12,7 +12,7 @@ use crate::server::{Contestant, Ground};
 
 /// What `--help` prints.
 pub(crate) const USAGE: &str = "\
-Measures Portolan side by side with nginx and docker-registry, in turns, and prints markdown.
+Measures Portolan side by side with nginx, docker-registry and zot, in turns, and prints markdown.
 
 Usage: cargo bench-node [OPTIONS]
 
@@ -22,7 +22,7 @@ Usage: cargo bench-node [OPTIONS]
   --records N        records of the row of that name [1000000, with --quick 20000]
   --quick            small sizes: shows that everything runs, not how fast it is
   --monolithic       push by POST and PUT in place of POST, PATCH and PUT
-  --dir DIR          where the servers' directories go: a real disk, about 20 GiB of it free [target/bench]
+  --dir DIR          where the servers' directories go: a real disk, about 40 GiB of it free [target/bench]
   --portolan FILE    the binary to measure [target/release/portolan]
   --against FILE     compare with another build, in place of the peers, in the pull and push rows
   --no-build         don't build it first
@@ -38,10 +38,14 @@ pub(crate) enum Row {
     Large16,
     /// Large blob, 64 connections.
     Large64,
+    /// The three of them over TLS, by HTTP/1.1 and HTTP/2.
+    Tls,
     /// Small blob, 64 connections.
     Small,
     /// The same beside readers of cold blobs.
     Cold,
+    /// The same beside a scrub, a collection and a newcomer.
+    Upkeep,
     /// Manifest by tag.
     Manifest,
     /// One very large blob pushed.
@@ -50,6 +54,8 @@ pub(crate) enum Row {
     PushSmall,
     /// A whole image, both ways.
     Image,
+    /// The same by docker and containerd.
+    Engines,
     /// Anonymous memory.
     Memory,
     /// Start to ready with many tags, and the binary's size.
@@ -78,16 +84,19 @@ pub(crate) enum Row {
 
 impl Row {
     /// Every row, in the order in which they are measured.
-    pub(crate) const ALL: [Self; 21] = [
+    pub(crate) const ALL: [Self; 24] = [
         Self::Large1,
         Self::Large16,
         Self::Large64,
+        Self::Tls,
         Self::Small,
         Self::Cold,
+        Self::Upkeep,
         Self::Manifest,
         Self::PushLarge,
         Self::PushSmall,
         Self::Image,
+        Self::Engines,
         Self::Memory,
         Self::Start,
         Self::Records,
@@ -108,12 +117,15 @@ impl Row {
             Self::Large1 => "large-1",
             Self::Large16 => "large-16",
             Self::Large64 => "large-64",
+            Self::Tls => "tls",
             Self::Small => "small",
             Self::Cold => "cold",
+            Self::Upkeep => "upkeep",
             Self::Manifest => "manifest",
             Self::PushLarge => "push-large",
             Self::PushSmall => "push-small",
             Self::Image => "image",
+            Self::Engines => "engines",
             Self::Memory => "memory",
             Self::Start => "start",
             Self::Records => "records",
@@ -146,6 +158,8 @@ pub(crate) struct Plan {
     pub(crate) cold: usize,
     /// How many of those.
     pub(crate) cold_blobs: usize,
+    /// Different manifests that are pulled.
+    pub(crate) manifests: usize,
     /// Length of the large blob that is pushed.
     pub(crate) pushed: usize,
     /// How many small blobs a round pushes.
@@ -223,6 +237,7 @@ impl Plan {
             small: 64 * KIB,
             cold: scaled(4 * MIB, MIB),
             cold_blobs: scaled(256, 32),
+            manifests: scaled(10_000, 200),
             pushed: scaled(1024 * MIB, 64 * MIB),
             pushes: scaled(1000, 64),
             layer: scaled(16 * MIB, MIB),
@@ -248,7 +263,7 @@ impl Plan {
     /// one server's pushes of the memory row, or the records; and a tenth more.
     pub(crate) fn disk(&self) -> u64 {
         let pull = 4 * (self.large + self.cold * self.cold_blobs);
-        let push = self.rounds * 3 * (self.pushed + self.small * self.pushes + LAYERS * self.layer);
+        let push = self.rounds * 5 * (self.pushed + self.small * self.pushes + 2 * LAYERS * self.layer);
         let memory = AT_ONCE * self.weighed;
         // Twice what the bar allows.
         let records = self.records * 2 * 1024;

@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::fs::{Advice, fadvise};
 
@@ -15,19 +15,19 @@ use crate::load::{Sample, Tally, clients, drive, now};
 use crate::plan::{Plan, Row};
 use crate::push::fill;
 use crate::report::{Bar, Report, Unit};
-use crate::server::Contestant::{self, NginxBuffered, NginxSendfile, Portolan, Registry};
+use crate::server::Contestant::{self, NginxSendfile, Portolan, Registry, Zot};
 use crate::server::{Ground, Server};
 
 /// Small blobs among which the clients go round.
-const SMALL_BLOBS: usize = 64;
+pub(crate) const SMALL_BLOBS: usize = 64;
 /// Clients of the small blob rows.
-const SMALL_CLIENTS: usize = 64;
+pub(crate) const SMALL_CLIENTS: usize = 64;
 /// Clients that read cold blobs beside them.
 const COLD_CLIENTS: usize = 16;
 /// Clients of the manifest row.
 const MANIFEST_CLIENTS: usize = 16;
-/// The tag the manifest row asks for.
-const TAG: &str = "latest";
+/// Manifests that docker-registry and zot hold in that row.
+const PEERS_MANIFESTS: usize = 100;
 
 /// Measures the pull rows the plan wants.
 pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
@@ -35,7 +35,7 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
         return Ok(());
     }
     plan.warm(ground)?;
-    let all = [Portolan, NginxBuffered, NginxSendfile, Registry];
+    let all = [Portolan, NginxSendfile, Registry, Zot];
     let mut field = Field::start(ground, "pull", plan.contestants(&all));
     large(&mut field, plan, report);
     small(&mut field, plan, report);
@@ -65,10 +65,9 @@ fn large(field: &mut Field, plan: &Plan, report: &mut Report) {
         let mut bar = |against: &str, bar, theirs, measure: fn(&Sample) -> f64| {
             report.bar(&what, against, bar, " ×", ratio(&series, Portolan, theirs, measure));
         };
-        bar("rate / nginx, no sendfile", Bar::AtLeast(0.95), NginxBuffered, Sample::mib_per_second);
-        bar("CPU a GiB / nginx, no sendfile", Bar::AtMost(1.2), NginxBuffered, Sample::cpu_per_gib);
-        bar("rate / nginx, sendfile", Bar::AtLeast(0.6), NginxSendfile, Sample::mib_per_second);
-        bar("rate / docker-registry", Bar::AtLeast(1.5), Registry, Sample::mib_per_second);
+        bar("rate / nginx, sendfile", Bar::AtLeast(0.9), NginxSendfile, Sample::mib_per_second);
+        bar("CPU a GiB / nginx, sendfile", Bar::AtMost(1.2), NginxSendfile, Sample::cpu_per_gib);
+        report.ahead_of(&what, &series, &[Registry, Zot], Sample::mib_per_second);
         report.figures(&what, Unit::Bytes, &series);
     }
 }
@@ -84,12 +83,9 @@ fn small(field: &mut Field, plan: &Plan, report: &mut Report) {
         plan.announce(Row::Small);
         let series =
             field.rounds(plan.rounds, |_| true, |_, server| pull_until(server, SMALL_CLIENTS, plan.seconds, &blobs));
-        let mut bar = |against: &str, least, theirs| {
-            let result = ratio(&series, Portolan, theirs, Sample::per_second);
-            report.bar(&what, against, Bar::AtLeast(least), " ×", result);
-        };
-        bar("rate / nginx, sendfile", 0.7, NginxSendfile);
-        bar("rate / docker-registry", 20.0, Registry);
+        let result = ratio(&series, Portolan, NginxSendfile, Sample::per_second);
+        report.bar(&what, "rate / nginx, sendfile", Bar::AtLeast(0.85), " ×", result);
+        report.ahead_of(&what, &series, &[Registry, Zot], Sample::per_second);
         report.figures(&what, Unit::Requests, &series);
     }
     if plan.wants(Row::Cold) {
@@ -102,13 +98,16 @@ fn small(field: &mut Field, plan: &Plan, report: &mut Report) {
 fn cold(field: &mut Field, plan: &Plan, report: &mut Report, what: &str, blobs: &[Blob]) {
     let cold = Source::new(3, plan.cold).blobs(plan.cold_blobs);
     field.prepare(|server| fill(server, &cold));
-    let measured = |who: Contestant| who != NginxBuffered;
     let mut disturbed: Vec<(Contestant, Sample)> = Vec::new();
-    let quiet = field.rounds(plan.rounds, measured, |_, server| {
-        let quiet = pull_until(server, SMALL_CLIENTS, plan.seconds, blobs)?;
-        disturbed.push((server.who, pull_beside_cold(server, plan.seconds, blobs, &cold)?));
-        Ok(quiet)
-    });
+    let quiet = field.rounds(
+        plan.rounds,
+        |_| true,
+        |_, server| {
+            let quiet = pull_until(server, SMALL_CLIENTS, plan.seconds, blobs)?;
+            disturbed.push((server.who, pull_beside_cold(server, plan.seconds, blobs, &cold)?));
+            Ok(quiet)
+        },
+    );
     let beside = beside(&quiet, disturbed);
     let what_beside = format!("{what}, beside {COLD_CLIENTS} cold readers");
     for (calm, rough) in quiet.iter().zip(&beside) {
@@ -133,44 +132,70 @@ fn manifest(field: &mut Field, plan: &Plan, report: &mut Report) {
         return;
     }
     plan.announce(Row::Manifest);
-    let image = Image::over(Source::new(4, 2048).blobs(4));
-    let manifest = &image.manifest;
-    field.prepare(|server| {
-        fill(server, &image.blobs)?;
-        Client::connect(server)?.push_manifest(manifest, TAG, &[]).map(drop)
-    });
-    let what = format!("GET manifest by tag ({} bytes), {MANIFEST_CLIENTS} connections", manifest.len());
+    // The peers rewrite or walk their index at each push, so that filling them with all would take minutes.
+    let count = |server: &Server| if matches!(server.who, Registry | Zot) { PEERS_MANIFESTS } else { plan.manifests };
+    field.prepare(|server| fill_manifests(server, count(server)));
+    let what = format!("GET manifest by tag, {} different ones, {MANIFEST_CLIENTS} connections", plan.manifests);
+    let tags: Vec<String> = (0..plan.manifests).map(tag).collect();
     let series = field.rounds(
         plan.rounds,
         |_| true,
-        |_, server| repeat_until(server, MANIFEST_CLIENTS, plan.seconds, |client, _| client.pull_manifest(TAG)),
+        |_, server| {
+            // A prime step, so that the clients do not ask for neighbours.
+            let pull =
+                |client: &mut Client<'_>, number: usize| client.pull_manifest(&tags[number * 7919 % count(server)]);
+            repeat_until(server, MANIFEST_CLIENTS, &ends_in(plan.seconds), pull)
+        },
     );
-    for (against, least, theirs) in
-        [("rate / nginx, sendfile", 0.8, NginxSendfile), ("rate / docker-registry", 25.0, Registry)]
-    {
-        let result = ratio(&series, Portolan, theirs, Sample::per_second);
-        report.bar(&what, against, Bar::AtLeast(least), " ×", result);
-    }
+    let result = ratio(&series, Portolan, NginxSendfile, Sample::per_second);
+    report.bar(&what, "rate / nginx, sendfile", Bar::AtLeast(0.9), " ×", result);
+    report.ahead_of(&what, &series, &[Registry, Zot], Sample::per_second);
     report.figures(&what, Unit::Requests, &series);
 }
 
-fn plural(connections: usize) -> &'static str {
+fn tag(number: usize) -> String {
+    format!("build-{number}")
+}
+
+/// Pushes different manifests of about 900 bytes, each with a tag.
+pub(crate) fn fill_manifests(server: &Server, count: usize) -> io::Result<()> {
+    let image = Image::over(Source::new(4, 2048).blobs(4));
+    fill(server, &image.blobs)?;
+    let manifest: serde_json::Value = serde_json::from_slice(&image.manifest)?;
+    let pushed = clients(server, MANIFEST_CLIENTS, |index, client| {
+        let mut manifest = manifest.clone();
+        for number in (index..count).step_by(MANIFEST_CLIENTS) {
+            manifest["annotations"] = serde_json::json!({ "build": number.to_string() });
+            client.push_manifest(manifest.to_string().as_bytes(), &tag(number), &[])?;
+        }
+        Ok(Tally::default())
+    });
+    pushed.map(drop)
+}
+
+/// Says whether `time` is over, from now on.
+pub(crate) fn ends_in(time: Duration) -> impl Fn(Instant) -> bool + Sync {
+    let until = now() + time;
+    move |now| now >= until
+}
+
+pub(crate) fn plural(connections: usize) -> &'static str {
     if connections == 1 { "connection" } else { "connections" }
 }
 
 /// Each client asks again and again until the time is over; a request that is under way then is finished.
-fn repeat_until(
+pub(crate) fn repeat_until(
     server: &Server,
     connections: usize,
-    time: Duration,
+    is_over: &(impl Fn(Instant) -> bool + Sync),
     request: impl Fn(&mut Client<'_>, usize) -> io::Result<u64> + Sync,
 ) -> io::Result<Sample> {
-    let until = now() + time;
     drive(server, connections, |index, client| {
         let mut tally = Tally::default();
-        for number in index.. {
+        // Each client begins at a place of its own.
+        for number in index * 617.. {
             let start = now();
-            if start >= until {
+            if is_over(start) {
                 break;
             }
             let bytes = request(client, number)?;
@@ -219,7 +244,7 @@ fn pull_beside_cold(server: &Server, time: Duration, blobs: &[Blob], cold: &[Blo
                 Ok(Tally::default())
             })
         });
-        let sample = repeat_until(server, SMALL_CLIENTS, time, |client, number| {
+        let sample = repeat_until(server, SMALL_CLIENTS, &ends_in(time), |client, number| {
             client.pull_blob(&blobs[number % blobs.len()], None)
         });
         over.store(true, Ordering::Release);

@@ -13,7 +13,7 @@ use crate::data::{Blob, Image, Source};
 use crate::load::{Sample, Tally, drive, now, weigh};
 use crate::plan::{Plan, Row};
 use crate::report::{Bar, Report, Unit};
-use crate::server::Contestant::{Portolan, PortolanUnsynced, Registry};
+use crate::server::Contestant::{Portolan, PortolanUnsynced, Registry, Zot, ZotUnsynced};
 use crate::server::{Ground, PASSWORD, Server};
 
 /// Clients of the small push row.
@@ -28,9 +28,9 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
     if !plan.wants_any(&[Row::PushLarge, Row::PushSmall, Row::Image]) {
         return Ok(());
     }
-    let all = [Portolan, PortolanUnsynced, Registry];
+    let all = [Portolan, Registry, Zot, ZotUnsynced, PortolanUnsynced];
     plan.warm(ground)?;
-    let who = if plan.wants(Row::PushLarge) { &all[..] } else { &[Portolan, Registry] };
+    let who = if plan.wants(Row::PushLarge) { &all[..] } else { &all[..4] };
     let field = Field::start(ground, "push", plan.contestants(who));
     large(&field, plan, report);
     small(&field, plan, report);
@@ -53,7 +53,8 @@ fn large(field: &Field, plan: &Plan, report: &mut Report) {
         |round, server| push_all(server, 1, std::slice::from_ref(&blobs[round]), plan.style),
     );
     let rate = ratio(&series, Portolan, Registry, Sample::mib_per_second);
-    report.bar(&what, "rate / docker-registry", Bar::AtLeast(2.0), " ×", rate);
+    report.bar(&what, "rate / docker-registry", Bar::AtLeast(3.0), " ×", rate);
+    report.ahead_of(&what, &series, &[Zot, ZotUnsynced], Sample::mib_per_second);
     let time = ratio(&series, Portolan, PortolanUnsynced, Sample::seconds);
     report.bar(&what, "time / with syncing off", Bar::AtMost(1.25), " ×", time);
     report.figures(&what, Unit::Bytes, &series);
@@ -73,7 +74,8 @@ fn small(field: &Field, plan: &Plan, report: &mut Report) {
         |round, server| push_all(server, CLIENTS, &rounds[round], plan.style),
     );
     let rate = ratio(&series, Portolan, Registry, Sample::per_second);
-    report.bar(&what, "rate / docker-registry", Bar::AtLeast(6.0), " ×", rate);
+    report.bar(&what, "rate / docker-registry", Bar::AtLeast(8.0), " ×", rate);
+    report.ahead_of(&what, &series, &[Zot, ZotUnsynced], Sample::per_second);
     report.figures(&what, Unit::Requests, &series);
 }
 
@@ -121,8 +123,7 @@ fn image(field: &Field, ground: &Ground, plan: &Plan, report: &mut Report) -> io
     let size = Plan::size(plan.layer);
     for (way, series) in [("push", &pushes), ("pull", &pulls)] {
         let what = format!("{way} an image of {LAYERS} layers of {size} by skopeo");
-        let rate = ratio(series, Portolan, Registry, Sample::mib_per_second);
-        report.bar(&what, "rate / docker-registry", Bar::Above(1.0), " ×", rate);
+        report.ahead_of(&what, series, &[Registry, Zot, ZotUnsynced], Sample::mib_per_second);
         report.figures(&what, Unit::Bytes, series);
     }
     for dir in [source, target] {

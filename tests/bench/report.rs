@@ -59,6 +59,14 @@ impl Report {
         let _ = writeln!(self.bars, "| {what} | {against} | {wanted}{unit} | {shown} | {verdict} |");
     }
 
+    /// One bar for each of the peers: Portolan's rate is above theirs.
+    pub(crate) fn ahead_of(&mut self, what: &str, all: &[Series], peers: &[Contestant], rate: fn(&Sample) -> f64) {
+        for peer in peers {
+            let result = ratio(all, Contestant::Portolan, *peer, rate);
+            self.bar(what, &format!("rate / {}", peer.name()), Bar::Above(1.0), " ×", result);
+        }
+    }
+
     /// The figures of all contestants of one measurement.
     pub(crate) fn figures(&mut self, what: &str, unit: Unit, all: &[Series]) {
         let rate = match unit {

@@ -6,12 +6,17 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use protocol::digest::Digest;
 use rustix::process::{Pid, Signal, kill_process};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::{ClientConfig, RootCertStore};
+use tests::tls::Authority;
 
-use crate::http::Connection;
+use crate::http::{Connection, Trust};
 use crate::load::now;
 use crate::process;
 use crate::token::Bearer;
@@ -45,6 +50,10 @@ pub(crate) enum Contestant {
     NginxSendfile,
     /// Debian's `docker-registry`.
     Registry,
+    /// zot with `commit` on: it syncs what it writes.
+    Zot,
+    /// zot with its default, which does not sync.
+    ZotUnsynced,
 }
 
 impl Contestant {
@@ -57,7 +66,14 @@ impl Contestant {
             Self::NginxBuffered => "nginx, no sendfile",
             Self::NginxSendfile => "nginx, sendfile",
             Self::Registry => "docker-registry",
+            Self::Zot => "zot",
+            Self::ZotUnsynced => "zot, syncing off",
         }
+    }
+
+    /// Whether it is a build of Portolan.
+    pub(crate) const fn is_portolan(self) -> bool {
+        matches!(self, Self::Portolan | Self::PortolanUnsynced | Self::OtherBuild)
     }
 }
 
@@ -69,6 +85,15 @@ pub(crate) struct Ground {
     pub(crate) portolan: PathBuf,
     /// Another build to compare it with.
     pub(crate) against: Option<PathBuf>,
+}
+
+/// How the servers of a stage differ from the usual.
+#[derive(Clone, Default)]
+pub(crate) struct Variant {
+    /// The certificate with which Portolan and nginx speak TLS 1.3 and HTTP/2.
+    pub(crate) tls: Option<Arc<Authority>>,
+    /// More of Portolan's environment.
+    pub(crate) environment: Vec<(&'static str, String)>,
 }
 
 /// A running server.
@@ -83,6 +108,9 @@ pub(crate) struct Server {
     pub(crate) bearer: Option<Bearer>,
     /// From the start of the process to the first sign of readiness.
     pub(crate) ready_after: Duration,
+    /// Whom its clients trust.
+    pub(crate) trust: Trust,
+    variant: Variant,
     child: Child,
     pids: Vec<u32>,
 }
@@ -90,38 +118,61 @@ pub(crate) struct Server {
 impl Server {
     /// Starts a server on an empty directory named after `stage`.
     pub(crate) fn start(ground: &Ground, stage: &str, who: Contestant) -> io::Result<Self> {
+        Self::start_as(ground, stage, who, &Variant::default())
+    }
+
+    /// The same for a variant.
+    pub(crate) fn start_as(ground: &Ground, stage: &str, who: Contestant, variant: &Variant) -> io::Result<Self> {
         let slug: String = who.name().chars().filter(char::is_ascii_alphanumeric).collect();
         let home = ground.dir.join(format!("{stage}-{slug}"));
         fs::create_dir_all(home.join("data"))?;
-        Self::open(ground, &home, who)
+        Self::open(ground, &home, who, variant.clone())
     }
 
     /// Starts a server on the directory of one that ran before.
     pub(crate) fn restart(self, ground: &Ground, how: Signal) -> io::Result<Self> {
         let (who, home) = (self.who, self.data.parent().map(Path::to_path_buf).unwrap_or_default());
+        let variant = self.variant.clone();
         self.end(how)?;
-        Self::open(ground, &home, who)
+        Self::open(ground, &home, who, variant)
     }
 
-    fn open(ground: &Ground, home: &Path, who: Contestant) -> io::Result<Self> {
+    fn open(ground: &Ground, home: &Path, who: Contestant, variant: Variant) -> io::Result<Self> {
         // The port is free when asked for; should another process take it in between, the start fails and says so.
         let addr = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
         let data = home.join("data");
         let mut command = match who {
             Contestant::Portolan | Contestant::PortolanUnsynced => portolan(&ground.portolan, &data, addr, who),
-            Contestant::NginxBuffered | Contestant::NginxSendfile => nginx(home, &data, addr, who)?,
+            Contestant::NginxBuffered | Contestant::NginxSendfile => {
+                nginx(home, &data, addr, who, variant.tls.as_deref())?
+            }
             Contestant::OtherBuild => {
                 portolan(ground.against.as_ref().ok_or(io::ErrorKind::NotFound)?, &data, addr, who)
             }
             Contestant::Registry => registry(home, &data, addr)?,
+            Contestant::Zot | Contestant::ZotUnsynced => zot(home, &data, addr, who == Contestant::Zot)?,
         };
+        command.envs(variant.environment.iter().cloned());
+        if let Some(tls) = &variant.tls {
+            command.env("PORTOLAN__HTTP__TLS__CERT", tls.certificate()).env("PORTOLAN__HTTP__TLS__KEY", tls.key());
+        }
+        let trust = variant.tls.as_deref().map(trust_in).transpose()?;
         let log = home.join("log");
         let output = File::create(&log)?;
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output).current_dir(home);
         let start = now();
         let child = command.spawn()?;
-        let mut server =
-            Self { who, addr, data, bearer: None, ready_after: Duration::ZERO, pids: vec![child.id()], child };
+        let mut server = Self {
+            who,
+            addr,
+            data,
+            bearer: None,
+            ready_after: Duration::ZERO,
+            trust,
+            variant,
+            pids: vec![child.id()],
+            child,
+        };
         server.wait_ready(start).map_err(|error| {
             let said = fs::read_to_string(&log).unwrap_or_default();
             let last = said.lines().last().unwrap_or("nothing");
@@ -129,8 +180,8 @@ impl Server {
         })?;
         server.ready_after = start.elapsed();
         server.pids = process::family(server.child.id());
-        if matches!(who, Contestant::Portolan | Contestant::PortolanUnsynced | Contestant::OtherBuild) {
-            server.bearer = Some(Bearer::new(addr, REPOSITORY, PASSWORD));
+        if who.is_portolan() {
+            server.bearer = Some(Bearer::new(addr, server.trust.clone(), REPOSITORY, PASSWORD));
         }
         Ok(server)
     }
@@ -138,11 +189,12 @@ impl Server {
     fn wait_ready(&mut self, start: Instant) -> io::Result<()> {
         let (target, wanted) = match self.who {
             Contestant::Portolan | Contestant::PortolanUnsynced | Contestant::OtherBuild => ("/readyz", 200),
-            Contestant::Registry => ("/v2/", 200),
+            Contestant::Registry | Contestant::Zot | Contestant::ZotUnsynced => ("/v2/", 200),
             Contestant::NginxBuffered | Contestant::NginxSendfile => ("/", 403),
         };
         loop {
-            let status = Connection::open(self.addr).and_then(|mut c| c.request("GET", target, &[], &[]));
+            let status =
+                Connection::open_with(self.addr, &self.trust).and_then(|mut c| c.request("GET", target, &[], &[]));
             if status.is_ok_and(|head| head.status == wanted) {
                 return Ok(());
             }
@@ -190,6 +242,7 @@ impl Server {
             Contestant::Registry => {
                 self.data.join("docker/registry/v2/blobs/sha256").join(&hex[..2]).join(&hex).join("data")
             }
+            Contestant::Zot | Contestant::ZotUnsynced => self.data.join(REPOSITORY).join("blobs/sha256").join(&hex),
             Contestant::NginxBuffered | Contestant::NginxSendfile => self.data.join("blobs").join(&hex),
         }
     }
@@ -266,9 +319,38 @@ fn registry(home: &Path, data: &Path, addr: SocketAddr) -> io::Result<Command> {
     Ok(command)
 }
 
-fn nginx(home: &Path, data: &Path, addr: SocketAddr, who: Contestant) -> io::Result<Command> {
+/// Without deduplication and collection, which is the fastest that zot can be.
+fn zot(home: &Path, data: &Path, addr: SocketAddr, syncs: bool) -> io::Result<Command> {
+    let config = serde_json::json!({
+        "storage": { "rootDirectory": data, "commit": syncs, "dedupe": false, "gc": false },
+        "http": { "address": addr.ip(), "port": addr.port().to_string(), "compat": ["docker2s2"] },
+        "log": { "level": "error" },
+    });
+    fs::write(home.join("config.json"), config.to_string())?;
+    let program =
+        tests::tools::locate("zot").ok_or_else(|| io::Error::other("no program zot: see docs/benchmarks.md"))?;
+    let mut command = Command::new(program);
+    command.arg("serve").arg(home.join("config.json"));
+    Ok(command)
+}
+
+fn trust_in(authority: &Authority) -> io::Result<Arc<ClientConfig>> {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(authority.root()).map_err(io::Error::other)?).map_err(io::Error::other)?;
+    let versions = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?;
+    Ok(Arc::new(versions.with_root_certificates(roots).with_no_client_auth()))
+}
+
+fn nginx(home: &Path, data: &Path, addr: SocketAddr, who: Contestant, tls: Option<&Authority>) -> io::Result<Command> {
+    let secure = tls.map_or_else(String::new, |tls| {
+        let (certificate, key) = (tls.certificate(), tls.key());
+        let (certificate, key) = (certificate.display(), key.display());
+        format!(" ssl http2; ssl_protocols TLSv1.3; ssl_certificate {certificate}; ssl_certificate_key {key}")
+    });
     let reading = if who == Contestant::NginxSendfile {
-        "sendfile on; tcp_nopush on; open_file_cache max=10000 inactive=600s; open_file_cache_valid 600s;"
+        "sendfile on; tcp_nopush on; open_file_cache max=20000 inactive=600s; open_file_cache_valid 600s;"
     } else {
         "sendfile off; output_buffers 2 256k;"
     };
@@ -282,11 +364,11 @@ fn nginx(home: &Path, data: &Path, addr: SocketAddr, who: Contestant) -> io::Res
     fs::write(
         &config,
         format!(
-            "{user} worker_processes {NGINX_WORKERS}; daemon off; pid {home}/pid; error_log stderr crit;\n\
+            "{user} worker_processes {NGINX_WORKERS}; worker_rlimit_nofile 20000; daemon off; pid {home}/pid; error_log stderr crit;\n\
              events {{ worker_connections 1024; }}\n\
              http {{ access_log off; {temp}{reading} default_type application/octet-stream;\n\
              keepalive_timeout 600s; keepalive_requests 1000000000;\n\
-             server {{ listen {addr}; root {data}; }} }}\n",
+             server {{ listen {addr}{secure}; root {data}; }} }}\n",
             home = home.display(),
             data = data.display(),
         ),

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::http::Connection;
+use crate::http::{Connection, Trust};
 use crate::load::now;
 
 /// Life of a token whose answer names none (distribution token specification).
@@ -18,6 +18,7 @@ const DEFAULT_LIFE: u64 = 60;
 /// The source of one server's `Authorization` header.
 pub(crate) struct Bearer {
     addr: SocketAddr,
+    trust: Trust,
     scope: String,
     basic: String,
     current: Mutex<Option<Current>>,
@@ -30,9 +31,9 @@ struct Current {
 
 impl Bearer {
     /// Tokens of the user `admin` for pulling from and pushing to `repository`.
-    pub(crate) fn new(addr: SocketAddr, repository: &str, password: &str) -> Self {
+    pub(crate) fn new(addr: SocketAddr, trust: Trust, repository: &str, password: &str) -> Self {
         let basic = format!("Basic {}", STANDARD.encode(format!("admin:{password}")));
-        Self { addr, scope: format!("repository:{repository}:pull,push"), basic, current: Mutex::new(None) }
+        Self { addr, trust, scope: format!("repository:{repository}:pull,push"), basic, current: Mutex::new(None) }
     }
 
     /// The value of the header.
@@ -54,7 +55,7 @@ impl Bearer {
     }
 
     fn fetch(&self) -> io::Result<(String, u64)> {
-        let mut connection = Connection::open(self.addr)?;
+        let mut connection = Connection::open_with(self.addr, &self.trust)?;
         let head = connection.request("GET", "/v2/", &[], &[])?;
         connection.body(&head, 64 * 1024)?;
         let challenge = head
