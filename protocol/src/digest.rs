@@ -168,8 +168,9 @@ impl Digest {
     }
 }
 
+const HEX: &[u8; 16] = b"0123456789abcdef";
+
 fn push_hex(out: &mut String, bytes: &[u8]) {
-    const HEX: &[u8; 16] = b"0123456789abcdef";
     for byte in bytes {
         out.push(char::from(HEX[usize::from(byte >> 4)]));
         out.push(char::from(HEX[usize::from(byte & 15)]));
@@ -186,28 +187,35 @@ impl FromStr for Digest {
             return Err(DigestError::WrongLength { algorithm, found: hex.len() });
         }
         let mut bytes = [0; 64];
+        // Without a branch for each digit: the processor can't predict those of a hash.
+        let mut all = 0;
         for (slot, pair) in bytes.iter_mut().zip(hex.as_bytes().chunks_exact(2)) {
-            *slot = nibble(pair[0])? << 4 | nibble(pair[1])?;
+            let (high, low) = (NIBBLES[usize::from(pair[0])], NIBBLES[usize::from(pair[1])]);
+            (*slot, all) = (high << 4 | low, all | high | low);
         }
-        Ok(Self { algorithm, bytes })
+        if all < 16 { Ok(Self { algorithm, bytes }) } else { Err(DigestError::NotLowerHex) }
     }
 }
 
-const fn nibble(c: u8) -> Result<u8, DigestError> {
-    match c {
-        b'0'..=b'9' => Ok(c - b'0'),
-        b'a'..=b'f' => Ok(c - b'a' + 10),
-        _ => Err(DigestError::NotLowerHex),
+/// The value of each lower-case hex digit, and 255 for other bytes.
+const NIBBLES: [u8; 256] = {
+    let (mut values, mut value) = ([255; 256], 0);
+    while value < 16 {
+        values[HEX[value as usize] as usize] = value;
+        value += 1;
     }
-}
+    values
+};
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut text = String::with_capacity(Self::MAX_TEXT);
-        text.push_str(self.algorithm.as_str());
-        text.push(':');
-        push_hex(&mut text, self.hash());
-        f.write_str(&text)
+        let mut hex = [0; 128];
+        for (pair, byte) in hex.chunks_exact_mut(2).zip(self.hash()) {
+            pair.copy_from_slice(&[HEX[usize::from(byte >> 4)], HEX[usize::from(byte & 15)]]);
+        }
+        f.write_str(self.algorithm.as_str())?;
+        f.write_str(":")?;
+        f.write_str(str::from_utf8(&hex[..self.algorithm.len() * 2]).map_err(|_| fmt::Error)?)
     }
 }
 

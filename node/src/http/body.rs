@@ -2,7 +2,7 @@
 //!
 //! A request body is read piece by piece, with a deadline for each piece and a least rate over many; one that is
 //! collected has a deadline for the whole. Without those a byte a minute would hold a connection for days. A response body is nothing, bytes in memory, or
-//! pieces of an open file: read inline while the page cache has them, else on the blocking pool with one block of
+//! pieces of an open file: read inline (or left to `sendfile`) while the page cache has them, else on the blocking pool with one block of
 //! read-ahead, so a download holds at most two blocks besides what the connection has queued. Blocks are reused. A file
 //! that ends early or can't be read breaks the connection: a client must never take a short body for a whole one.
 
@@ -25,6 +25,7 @@ use super::blocks::{Block, Blocks};
 use super::budget::{self, MemoryBudget, MemoryShare};
 use super::error::Error;
 use super::following::Following;
+use super::sendfile::{CachedPart, PartQueue};
 use super::traffic::Exchange;
 use crate::fetch::{DownloadReader, FetchError};
 use crate::workers::places::Party;
@@ -228,6 +229,8 @@ pub struct Body {
 #[derive(Debug)]
 enum Kind {
     Full(Bytes),
+    /// One small part of a file, until it is queued.
+    Cached(Option<CachedPart>, PartQueue),
     File(Box<FileBody>),
     Following(Box<Following>),
     Routed(axum::body::Body),
@@ -250,9 +253,29 @@ impl Body {
     #[must_use]
     pub fn file(file: Arc<dyn File>, pieces: Vec<Piece>, blocks: &Blocks, scope: &TaskScope) -> Self {
         let left = pieces.iter().map(Piece::len).sum();
-        let body =
-            FileBody { file, left, pieces: pieces.into(), blocks: blocks.clone(), scope: scope.clone(), reading: None };
+        let body = FileBody {
+            file,
+            left,
+            pieces: pieces.into(),
+            blocks: blocks.clone(),
+            scope: scope.clone(),
+            reading: None,
+            queue: None,
+        };
         Self { kind: Kind::File(Box::new(body)), exchange: None, share: None }
+    }
+
+    /// Has the cached pieces of a file sent by `sendfile`, if the connection has a queue for that.
+    pub(super) fn through(mut self, queue: Option<&PartQueue>) -> Self {
+        if let Kind::File(body) = &mut self.kind {
+            body.queue = queue.cloned();
+        }
+        self
+    }
+
+    /// One part of a file, sent by `sendfile`.
+    pub(super) fn cached(part: CachedPart, queue: &PartQueue) -> Self {
+        Self { kind: Kind::Cached(Some(part), queue.clone()), exchange: None, share: None }
     }
 
     /// Pieces of a blob while it comes from elsewhere, and text between them.
@@ -287,6 +310,7 @@ impl Body {
     pub fn len(&self) -> u64 {
         match &self.kind {
             Kind::Full(bytes) => bytes.len() as u64,
+            Kind::Cached(part, _) => part.as_ref().map_or(0, |part| part.len() as u64),
             Kind::File(body) => body.left,
             Kind::Following(body) => body.left(),
             Kind::Routed(body) => http_body::Body::size_hint(body).lower(),
@@ -337,6 +361,7 @@ impl http_body::Body for Body {
             Kind::Routed(body) => {
                 ready!(Pin::new(body).poll_frame(cx)).map(|frame| Ok(frame?.into_data().unwrap_or_default()))
             }
+            Kind::Cached(part, queue) => part.take().map(|part| Ok(queue.push(part))),
             Kind::File(body) => ready!(body.poll_next(cx)),
             Kind::Following(body) => {
                 let polled = body.poll_next(cx);
@@ -377,6 +402,7 @@ struct FileBody {
     scope: TaskScope,
     /// A block on its way from the disk.
     reading: Option<Reading>,
+    queue: Option<PartQueue>,
 }
 
 impl std::fmt::Debug for FileBody {
@@ -428,6 +454,13 @@ impl FileBody {
             Some(Piece::Part(part)) => *part,
         };
         let want = usize::try_from(part.len()).unwrap_or(usize::MAX).min(BLOCK);
+        if let Some(queue) = &self.queue
+            && let Some(cached) = CachedPart::probe(&self.file, part.start, want)
+        {
+            let placeholder = queue.push(cached);
+            self.advance(want);
+            return Ok(Some(placeholder));
+        }
         let mut block = self.blocks.take(want);
         match self.file.read_cached_at(block.space(), part.start) {
             Ok(0) => Err(short()),

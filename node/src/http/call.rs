@@ -210,6 +210,11 @@ impl Call {
         &self.head.method
     }
 
+    /// Where the answer may queue parts of files for `sendfile`. HTTP/2 cuts bodies into frames, so it has to copy.
+    pub(super) fn part_queue(&self) -> Option<&super::sendfile::PartQueue> {
+        self.origin.traffic.parts.get().filter(|_| self.head.version <= http::Version::HTTP_11)
+    }
+
     pub(super) fn is_head(&self) -> bool {
         self.head.method == Method::HEAD
     }

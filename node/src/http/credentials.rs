@@ -48,8 +48,15 @@ fn basic(encoded: &str) -> Result<ClientCredentials, Malformed> {
     Ok(ClientCredentials::Basic { name: name.to_owned(), password: ClientSecret::new(password) })
 }
 
+/// Without branches, so that many bytes are checked at once.
+const fn is_of_token(byte: u8) -> bool {
+    let is_letter = (byte | 0x20).wrapping_sub(b'a') < 26;
+    // `-`, `.`, `/` and the digits follow each other.
+    is_letter | (byte.wrapping_sub(b'-') < 13) | (byte == b'_') | (byte == b'~') | (byte == b'+') | (byte == b'=')
+}
+
 fn bearer(token: &str) -> Result<ClientCredentials, Malformed> {
-    let good = !token.is_empty() && token.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._~+/=".contains(&b));
+    let good = !token.is_empty() && token.bytes().fold(true, |all, byte| all & is_of_token(byte));
     if good { Ok(ClientCredentials::Bearer(ClientSecret::new(token))) } else { Err(Malformed) }
 }
 
@@ -77,6 +84,13 @@ mod tests {
         assert_eq!(parse(format!("Bearer {}", "a".repeat(MAX)).as_bytes()), Err(Malformed));
         assert_eq!(parse(format!("Basic {}", STANDARD.encode("a\0b:c")).as_bytes()), Err(Malformed));
         assert_eq!(parse(b"Basic \xff"), Err(Malformed));
+    }
+
+    #[test]
+    fn a_token_has_the_characters_of_rfc_6750() {
+        for byte in 0..=u8::MAX {
+            assert_eq!(is_of_token(byte), byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte), "{byte}");
+        }
     }
 
     #[test]

@@ -30,6 +30,8 @@ mod read_only;
 mod refusals;
 mod respond;
 mod router;
+mod seldom;
+mod sendfile;
 pub mod server;
 mod session;
 mod surveys;

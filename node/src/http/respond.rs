@@ -98,7 +98,7 @@ async fn route(call: &mut Call, body: &mut Receiving) -> (&'static str, Result<R
         // Probes are answered everywhere; numbers only where the operator wants them.
         let elsewhere = path == "/metrics" && call.origin.telemetry_elsewhere;
         let here = call.origin.surface == Surface::Telemetry || !elsewhere;
-        return ("telemetry", if here { health::answer(call).await } else { Err(Error::no_route()) });
+        return ("telemetry", if here { Box::pin(health::answer(call)).await } else { Err(Error::no_route()) });
     }
     match call.origin.surface {
         Surface::Acme => return ("acme", acme::answer(call)),

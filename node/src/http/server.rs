@@ -26,6 +26,8 @@ use super::body::Source;
 use super::client::Peer;
 use super::counted::Counted;
 use super::intake::{Intake, NoPlace, Place};
+use super::seldom::seldom;
+use super::sendfile::{PartQueue, SendfileStream};
 use super::tls::{self, TlsError};
 use super::traffic::{Look, Traffic};
 use super::{AppState, Origin, Surface, operator, respond};
@@ -378,7 +380,10 @@ impl Door {
     ) {
         // Small answers must not wait for an acknowledgement of the one before.
         let _ = stream.set_nodelay(true);
-        let Some(config) = tls else { return self.http(stream, None, origin, place).await };
+        let Some(config) = tls else {
+            let queue = origin.traffic.parts.get_or_init(PartQueue::default).clone();
+            return self.http(SendfileStream { socket: stream, queue }, None, origin, place).await;
+        };
         let shaking = async {
             let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
             if let Some(proof) = self.app.challenges().and_then(|open| open.tls(&begun.client_hello())) {
@@ -434,11 +439,11 @@ impl Door {
         let mut connection = Box::pin(builder.serve_connection(stream, service));
         let ended = tokio::select! {
             ended = &mut connection => ended.map_err(|error| error.to_string()),
-            () = place.evicted() => {
+            () = seldom(place.evicted()) => {
                 metrics.refused("evicted");
                 Err("closed to make room for another client".into())
             }
-            why = self.watch(&origin.traffic) => {
+            why = seldom(self.watch(&origin.traffic)) => {
                 connection.as_mut().graceful_shutdown();
                 self.wind_down(connection, why).await
             }
@@ -532,6 +537,8 @@ fn builder(times: Times, h2: Option<bool>, is_extra: bool, streams: Streams) -> 
         .header_read_timeout(times.idle.max(times.head))
         .title_case_headers(true)
         .max_buf_size(HTTP1_BUFFER)
+        // `sendfile` needs its placeholders as they are.
+        .writev(true)
         .half_close(false)
         .keep_alive(true);
     builder

@@ -6,12 +6,13 @@
 //! themselves: a body nobody reads is a body nobody polls.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
 use ground::cost::Mutex;
 use protocol::seam::Clock;
 
+use super::sendfile::PartQueue;
 use crate::telemetry::Metrics;
 
 /// One connection.
@@ -23,6 +24,8 @@ pub struct Traffic {
     active: AtomicUsize,
     unread: AtomicBool,
     sending: Mutex<Vec<Arc<AtomicU64>>>,
+    /// Set for a connection without TLS.
+    pub(super) parts: OnceLock<PartQueue>,
 }
 
 /// What a look at a connection shows.
@@ -49,6 +52,7 @@ impl Traffic {
             active: AtomicUsize::new(0),
             unread: AtomicBool::new(false),
             sending: Mutex::new(Vec::new()),
+            parts: OnceLock::new(),
         })
     }
 

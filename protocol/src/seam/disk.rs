@@ -83,6 +83,11 @@ pub trait File: Debug + Send + Sync + 'static {
     /// `WouldBlock` when the disk would have to be waited for; else what the operating system says.
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
 
+    /// The descriptor from which the kernel may send the file's bytes; `None` for a file that is simulated or watched.
+    fn descriptor(&self) -> Option<std::os::fd::BorrowedFd<'_>> {
+        None
+    }
+
     /// Writes all of `buf` at `offset`.
     ///
     /// # Errors

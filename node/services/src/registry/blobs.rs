@@ -133,15 +133,15 @@ impl Registry {
         digest: &Digest,
     ) -> Result<ReadableBlob, BlobError> {
         if let Some(place) = place {
-            return self.mirrored_blob(&place, digest).await;
+            return Box::pin(self.mirrored_blob(&place, digest)).await;
         }
         let why = match self.open_blob_of(permit.repository(), digest).await {
             Ok(open) => return Ok(ReadableBlob::Here(open)),
             Err(why @ (BlobError::Unknown | BlobError::Damaged)) => why,
             Err(error) => return Err(error),
         };
-        let Some(wanted) = self.fetch.wanted(permit.repository(), digest).await? else { return Err(why) };
-        match self.fetch.from_sites(wanted).await {
+        let Some(wanted) = Box::pin(self.fetch.wanted(permit.repository(), digest)).await? else { return Err(why) };
+        match Box::pin(self.fetch.from_sites(wanted)).await {
             Err(why @ FetchError::Unreachable(_)) if Box::pin(self.fetch.misses_a_site(permit.repository())).await => {
                 Err(BlobError::SiteAway(why))
             }
@@ -175,7 +175,7 @@ impl Registry {
                 Some(open) if open.size == blob.size => return Ok(open),
                 Some(_) | None => {}
             }
-            if self.take_out(digest).await? {
+            if Box::pin(self.take_out(digest)).await? {
                 let found = found.map(|open| open.size);
                 tracing::error!(%digest, recorded = blob.size, ?found, "a blob's file does not match its metadata");
                 return Err(BlobError::Damaged);

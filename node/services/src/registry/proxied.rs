@@ -102,7 +102,7 @@ impl Registry {
                 return self.if_permitted(permit, own.into()).await?.ok_or(ManifestError::Unknown);
             }
         }
-        Ok(self.mirror.manifest(&place, reference, head).await?)
+        Ok(Box::pin(self.mirror.manifest(&place, reference, head)).await?)
     }
 
     /// Refuses a blob of a repository that the project's patterns exclude, unless a manifest that was pushed here needs it.

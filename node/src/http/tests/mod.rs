@@ -9,6 +9,7 @@ mod cached;
 mod connections;
 mod console;
 mod content;
+mod costs;
 mod detours;
 mod findings;
 mod garbage;
@@ -31,6 +32,7 @@ mod reach;
 mod read_only;
 mod registries;
 mod search;
+mod sendfile;
 mod sessions;
 mod set_tag;
 mod settings;
@@ -65,6 +67,8 @@ use crate::workers::TaskScope;
 use crate::world::scratch::Scratch;
 use crate::world::{RealClock, RealDisk, RealEntropy, RealNetwork};
 use storage::audit::{Audit, AuditLog, AuditParts};
+use storage::blobs::BlobStore;
+use storage::blobs::files::FileBlobs;
 use storage::blobs::memory::MemoryBlobs;
 use storage::meta::redb::{OpenRedb, RedbMeta};
 use storage::meta::{Act, MetaStore, StoredProject};
@@ -136,7 +140,16 @@ impl Edge {
     }
 
     /// One whose accounts live by `time`; its connections live by the real one.
-    async fn at(mut config: Config, time: Arc<dyn Clock>) -> Self {
+    async fn at(config: Config, time: Arc<dyn Clock>) -> Self {
+        Self::open(config, time, false).await
+    }
+
+    /// One whose blobs are real files.
+    async fn on_disk(time: Arc<dyn Clock>) -> Self {
+        Self::open(Config::default(), time, true).await
+    }
+
+    async fn open(mut config: Config, time: Arc<dyn Clock>, has_files: bool) -> Self {
         config.http.listen = "127.0.0.1:0".into();
         let (dir, scope) = (Scratch::new(), TaskScope::new());
         let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
@@ -144,7 +157,12 @@ impl Edge {
         let yard = Yard::new();
         let health = yard.health.clone();
         let meta = Arc::new(open_meta(&dir, &health));
-        let blobs = Arc::new(MemoryBlobs::new(Arc::clone(&clock)));
+        let blobs: Arc<dyn BlobStore> = if has_files {
+            let fs = Arc::new(RealDisk);
+            Arc::new(FileBlobs::open(fs, dir.root(), Arc::clone(&clock), scope.clone(), health.clone()).unwrap())
+        } else {
+            Arc::new(MemoryBlobs::new(Arc::clone(&clock)))
+        };
         let store = yard.store(Arc::<RedbMeta>::clone(&meta), blobs);
         public_project(store.meta()).await;
         let rules =

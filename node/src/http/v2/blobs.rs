@@ -12,6 +12,7 @@ use super::super::blocks::{Block, SMALL};
 use super::super::body::{Body, Piece, read_whole};
 use super::super::call::Call;
 use super::super::error::Error;
+use super::super::sendfile::CachedPart;
 use super::{bare, is_known, not_modified, ranges, set_digest};
 use crate::policy::{DeleteRight, PullRight, PushRight};
 use crate::registry::{BlobError, InternalFault, OpenBlob, ReadableBlob};
@@ -39,7 +40,7 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> 
     let body = match (found, plan.pieces.as_slice()) {
         (ReadableBlob::Here(open) | ReadableBlob::Cached(open), _) => body(call, open, plan.pieces).await?,
         (ReadableBlob::Coming(follower), []) => {
-            body(call, follower.whole().await.map_err(BlobError::from)?, plan.pieces).await?
+            body(call, Box::pin(follower.whole()).await.map_err(BlobError::from)?, plan.pieces).await?
         }
         (ReadableBlob::Coming(follower), _) => {
             Body::following(follower, plan.pieces, &call.app.blocks, &call.app.parts.scope)
@@ -66,24 +67,29 @@ fn refusal(call: &Call, error: BlobError) -> Error {
     error.into()
 }
 
-/// What is small is read before the head is sent: it can still fail as an answer, and costs one read.
+/// What is small is read, or found in memory, before the head is sent: it can still fail as an answer, and costs one read.
 async fn body(call: &Call, open: OpenBlob, pieces: Vec<Piece>) -> Result<Body, Error> {
     match pieces.as_slice() {
         [] => Ok(Body::empty()),
         [Piece::Part(part)] if part.len() <= SMALL as u64 => {
             let len = usize::try_from(part.len()).map_err(Error::internal)?;
+            if let Some(queue) = call.part_queue()
+                && let Some(cached) = CachedPart::probe(&open.file, part.start, len)
+            {
+                return Ok(Body::cached(cached, queue));
+            }
             let mut block = call.app.blocks.take(len);
             match open.file.read_cached_at(block.space(), part.start) {
                 Ok(read) if read == len => Ok(Body::full(block.into_bytes())),
                 // Partly cached, or not at all: the disk has to be waited for.
-                Ok(_) => wait_for(call, open, block, part.start).await,
+                Ok(_) => Box::pin(wait_for(call, open, block, part.start)).await,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    wait_for(call, open, block, part.start).await
+                    Box::pin(wait_for(call, open, block, part.start)).await
                 }
                 Err(error) => Err(Error::internal(error)),
             }
         }
-        _ => Ok(Body::file(open.file, pieces, &call.app.blocks, &call.app.parts.scope)),
+        _ => Ok(Body::file(open.file, pieces, &call.app.blocks, &call.app.parts.scope).through(call.part_queue())),
     }
 }
 

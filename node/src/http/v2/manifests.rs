@@ -67,6 +67,7 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Referenc
     }
     let length = manifest.bytes.len() as u64;
     let mut response = Response::new(if call.is_head() { Body::empty() } else { Body::full(manifest.bytes) });
+    response.headers_mut().reserve(8);
     set_digest(&mut response, &manifest.digest);
     let headers = response.headers_mut();
     headers.insert(CONTENT_LENGTH, HeaderValue::from(length));

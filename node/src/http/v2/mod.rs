@@ -43,7 +43,7 @@ pub(super) async fn answer(call: &mut Call, body: &mut Receiving) -> (&'static s
     let label = parsed.as_ref().map_or("unknown", Route::label);
     let route = match parsed {
         Ok(route) => route,
-        Err(error) => return (label, refuse(call, error).await),
+        Err(error) => return (label, Box::pin(refuse(call, error)).await),
     };
     let action = call.action();
     let help = || match route.repository() {
@@ -70,15 +70,18 @@ async fn refuse(call: &mut Call, error: RouteError) -> Result<Response, Error> {
     Err(error.into())
 }
 
+/// All but pulls are boxed: each request moves this future, which is as large as its largest branch.
 async fn handle(call: &Call, route: &Route, body: &mut Receiving) -> Result<Response, Error> {
     let method = call.method().clone();
     match (route, method) {
         (Route::Base, Method::GET | Method::HEAD) => base::get(call),
         (Route::Catalog, Method::GET | Method::HEAD) => {
-            surveys::answer(call, |call| async move { catalog::get(&call).await }).await
+            Box::pin(surveys::answer(call, |call| async move { catalog::get(&call).await })).await
         }
-        (Route::Tags { name }, Method::GET | Method::HEAD) => tags::get(call, name).await,
-        (Route::Referrers { name, digest }, Method::GET | Method::HEAD) => referrers::get(call, name, digest).await,
+        (Route::Tags { name }, Method::GET | Method::HEAD) => Box::pin(tags::get(call, name)).await,
+        (Route::Referrers { name, digest }, Method::GET | Method::HEAD) => {
+            Box::pin(referrers::get(call, name, digest)).await
+        }
         (Route::Manifest { name, reference }, Method::GET | Method::HEAD) => {
             manifests::get(call, name, reference).await
         }
@@ -90,24 +93,24 @@ async fn handle(call: &Call, route: &Route, body: &mut Receiving) -> Result<Resp
             Box::pin(super::api::deletes::of_client(call, name, reference, here)).await
         }
         (Route::Blob { name, digest }, Method::GET) => blobs::get(call, name, digest).await,
-        (Route::Blob { name, digest }, Method::HEAD) => blobs::head(call, name, digest).await,
-        (Route::Blob { name, digest }, Method::DELETE) => blobs::delete(call, name, digest).await,
+        (Route::Blob { name, digest }, Method::HEAD) => Box::pin(blobs::head(call, name, digest)).await,
+        (Route::Blob { name, digest }, Method::DELETE) => Box::pin(blobs::delete(call, name, digest)).await,
         (Route::Uploads { name }, Method::POST) => Box::pin(uploads::post(call, name, body)).await,
-        (Route::Upload { name, id }, Method::GET | Method::HEAD) => uploads::get(call, name, id).await,
+        (Route::Upload { name, id }, Method::GET | Method::HEAD) => Box::pin(uploads::get(call, name, id)).await,
         (Route::Upload { name, id }, Method::PATCH) => Box::pin(uploads::patch(call, name, id, body)).await,
         (Route::Upload { name, id }, Method::PUT) => Box::pin(uploads::put(call, name, id, body)).await,
-        (Route::Upload { name, id }, Method::DELETE) => uploads::delete(call, name, id).await,
+        (Route::Upload { name, id }, Method::DELETE) => Box::pin(uploads::delete(call, name, id)).await,
         (route, _) => Err(Error::method(route.methods())),
     }
 }
 
-/// An answer without a body.
 /// Counts and audits a pull that a gate or a denial refused.
 fn note_refusal(call: &Call, permit: &Permit<PullRight>, reference: &protocol::Reference, why: &PullRefusal) {
     call.app.metrics().pulls_refused.inc();
     call.registry().note_refused_pull(permit, reference, why, &call.id);
 }
 
+/// An answer without a body.
 fn bare(status: StatusCode) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;

@@ -1,0 +1,146 @@
+//! Sends blobs from the page cache to a plain HTTP/1 connection without copying them.
+//!
+//! hyper writes bodies from memory only. So a body queues a [`CachedPart`] and gives hyper as many bytes of a placeholder.
+//! [`SendfileStream`] knows the placeholder by its address, and calls `sendfile` in its place. This needs hyper to pass on
+//! buffers as they are (`writev`), in order; a flush that finds a part unsent breaks the connection.
+
+use std::collections::VecDeque;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::{Arc, LazyLock, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use ground::cost::Mutex;
+use protocol::seam::File;
+use rustix::net::{SendAncillaryBuffer, SendFlags};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+use tokio::net::TcpStream;
+
+use super::body::BLOCK;
+
+/// A shorter part is cheaper to copy: that takes two system calls, and this way four.
+const SHORTEST: usize = 16 * 1024;
+
+/// Never read or written, so it takes no memory.
+static PLACEHOLDER: LazyLock<Vec<u8>> = LazyLock::new(|| vec![0; BLOCK]);
+
+fn is_placeholder(bytes: &[u8]) -> bool {
+    PLACEHOLDER.as_ptr_range().contains(&bytes.as_ptr())
+}
+
+/// At most a [`BLOCK`] of a file that was in the page cache a moment ago.
+#[derive(Debug)]
+pub(super) struct CachedPart {
+    file: Arc<dyn File>,
+    offset: u64,
+    len: usize,
+}
+
+impl CachedPart {
+    /// The part, if it is worth sending this way and its first and last byte are in memory. The kernel reads and evicts
+    /// runs of pages, so a hole between them is rare; it would hold up one thread for one read.
+    pub(super) fn probe(file: &Arc<dyn File>, offset: u64, len: usize) -> Option<Self> {
+        let is_cached = |at| matches!(file.read_cached_at(&mut [0], at), Ok(1));
+        let is_possible = (SHORTEST..=BLOCK).contains(&len) && file.descriptor().is_some();
+        (is_possible && is_cached(offset) && is_cached(offset + len as u64 - 1)).then(|| Self {
+            file: Arc::clone(file),
+            offset,
+            len,
+        })
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.len
+    }
+}
+
+/// The parts that one connection has yet to send. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PartQueue(Arc<Mutex<VecDeque<CachedPart>>>);
+
+impl PartQueue {
+    fn parts(&self) -> MutexGuard<'_, VecDeque<CachedPart>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Queues a part. The result must be the next frame of the body.
+    pub(super) fn push(&self, part: CachedPart) -> Bytes {
+        let placeholder = Bytes::from_static(&PLACEHOLDER[..part.len]);
+        self.parts().push_back(part);
+        placeholder
+    }
+
+    /// Sends up to `most` bytes of the first part.
+    fn send(&self, socket: &TcpStream, most: usize) -> io::Result<usize> {
+        let mut parts = self.parts();
+        let part = parts.front_mut().ok_or_else(|| io::Error::other("a placeholder has no part of a file"))?;
+        let file = part.file.descriptor().ok_or(io::ErrorKind::Unsupported)?;
+        let sent = rustix::fs::sendfile(socket, file, Some(&mut part.offset), most.min(part.len))?;
+        if sent == 0 {
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the blob's file is truncated"));
+        }
+        part.len -= sent;
+        if part.len == 0 {
+            parts.pop_front();
+        }
+        Ok(sent)
+    }
+}
+
+/// A TCP connection that sends the queued parts in place of placeholders.
+#[derive(Debug)]
+pub(super) struct SendfileStream {
+    pub(super) socket: TcpStream,
+    pub(super) queue: PartQueue,
+}
+
+impl AsyncRead for SendfileStream {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for SendfileStream {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(buf)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        // `sendmsg` also spares the checks that `writev` makes for files.
+        let send = |bufs, flags| {
+            let flags = flags | SendFlags::NOSIGNAL;
+            Ok(rustix::net::sendmsg(&self.socket, bufs, &mut SendAncillaryBuffer::default(), flags)?)
+        };
+        let write = || match bufs.iter().position(|buf| is_placeholder(buf)) {
+            None => send(bufs, SendFlags::empty()),
+            Some(0) => self.queue.send(&self.socket, bufs[0].len()),
+            // The head leaves in one packet with the first bytes of the file.
+            Some(first) => send(&bufs[..first], SendFlags::MORE),
+        };
+        loop {
+            ready!(self.socket.poll_write_ready(cx))?;
+            match self.socket.try_io(Interest::WRITABLE, write) {
+                Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
+                outcome => return Poll::Ready(outcome),
+            }
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let is_sent = self.queue.parts().is_empty();
+        Poll::Ready(if is_sent { Ok(()) } else { Err(io::Error::other("a part of a file was not sent")) })
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(cx)
+    }
+}
