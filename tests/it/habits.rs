@@ -47,6 +47,22 @@ fn what_anybody_can_repeat_is_counted_in_the_audit_log() {
 }
 
 #[test]
+fn the_audit_log_has_the_exact_number_of_an_accounts_pulls_after_a_stop() {
+    let mut node = TestNode::plain();
+    push::image(&node.admin(), "library/app", "1", "app");
+    let admin = node.admin();
+    (0..200).for_each(|_| drop(admin.get("/v2/library/app/manifests/1").expect(200)));
+    node.stop();
+    node.restart();
+    let entries = node.admin().get("/api/v2.0/auditlog-exts?q=operation%3Dpull").expect(200).json();
+    let counts: Vec<u64> =
+        entries.as_array().unwrap().iter().map(|entry| entry["count"].as_u64().unwrap_or(1)).collect();
+    assert!(counts.len() <= 4 && counts.iter().sum::<u64>() == 200, "{entries}");
+    let listed = node.cli(&["audit", "list"]).expect_success().stdout();
+    assert!(listed.contains(&format!("pull artifact, {} times", counts.iter().max().unwrap())), "{listed}");
+}
+
+#[test]
 fn the_signal_of_a_renewal_hook_does_not_end_a_service() {
     let mut node = TestNode::plain();
     process::output("sh", &["-c", &format!("kill -HUP {}", node.id())]);

@@ -177,7 +177,8 @@ impl List {
 fn rows(acts: &[Received<AuditLogExt>]) -> String {
     let row = |act: &Received<AuditLogExt>| {
         let ended = if act.operation_result { "done" } else { "refused" };
-        let what = format!("{} {}", act.operation, act.resource_type);
+        let times = act.count.filter(|count| *count > 1).map(|count| format!(", {count} times")).unwrap_or_default();
+        let what = format!("{} {}{times}", act.operation, act.resource_type);
         vec![act.op_time.to_string(), act.username.clone(), what, act.resource.clone(), ended.to_owned()]
     };
     table(&["TIME", "BY", "WHAT", "NAME", "ENDED"], &acts.iter().map(row).collect::<Vec<_>>())

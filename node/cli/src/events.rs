@@ -97,6 +97,9 @@ fn shown(event: &RegistryEvent, as_json: bool) -> String {
     let site = if event.site.is_empty() { String::new() } else { format!(" at {}", event.site) };
     let message = event.details.get("message").and_then(Value::as_str).map(|text| format!(": {text}"));
     let (time, kind, resource) = (event.time, event.kind.names().1, event.resource());
-    let text = format!("{time}  {kind:14}  {resource}  by {}{site}{}", event.operator, message.unwrap_or_default());
+    let count = event.details.get("count").and_then(Value::as_u64).filter(|count| *count > 1);
+    let times = count.map(|count| format!(", {count} times")).unwrap_or_default();
+    let text =
+        format!("{time}  {kind:14}  {resource}  by {}{site}{times}{}", event.operator, message.unwrap_or_default());
     format!("{}\n", line(&text))
 }

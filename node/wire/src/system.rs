@@ -55,6 +55,9 @@ pub struct AuditLogExt {
     pub operation_description: String,
     pub operation_result: bool,
     pub op_time: Time,
+    /// How many repeats the entry sums up; `op_time` is that of the last. Absent for a single event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub count: Option<u64>,
 }
 
 /// A type of audit event.

@@ -85,7 +85,11 @@ fn new(entry: &AuditEntry) -> AuditLogExt {
     // What a gate objects to.
     let objection = told.after.as_ref().and_then(|after| after.get("objection")?.as_str());
     let ending = objection.map_or_else(|| ending.clone(), |text| format!("{ending} ({text})"));
+    let may_repeat =
+        told.operation == Operation::Pull || told.outcome != AuditOutcome::Done || told.operation == Operation::Login;
+    let count = told.after.as_ref().filter(|_| may_repeat).and_then(|after| after.get("count")?.as_u64());
     AuditLogExt {
+        count,
         id: i64::try_from(entry.seq).unwrap_or(i64::MAX),
         username: act.actor.as_ref().to_owned(),
         resource: told.resource.clone(),

@@ -109,7 +109,7 @@ pub(super) struct PullSummaries {
 }
 
 impl PullSummaries {
-    /// For accounts: about 4 MB for each table. They are summed up as "others" only while the log takes no entries.
+    /// For accounts: about 4 MB for each table. They are summed up as "others" only when both fill before the log takes one.
     pub(super) fn of_accounts() -> Self {
         Self { most: 14_000, ends_when_full: true, ..Self::default() }
     }
@@ -189,9 +189,8 @@ impl PullSummaries {
             if let Some(pulls) = self.ended_others.take() {
                 let (at, request, via) = (pulls.last, Arc::clone(&pulls.request), ActorOrigin::default());
                 let told = AuditEvent::done(Operation::Pull, AuditResource::Artifact, super::sink::OTHERS);
-                return Some(
-                    pulls.summary(AuditDraft { act: Act { actor: "anonymous".into(), at, request, via }, told }),
-                );
+                let actor = if self.ends_when_full { "several accounts" } else { "anonymous" }.into();
+                return Some(pulls.summary(AuditDraft { act: Act { actor, at, request, via }, told }));
             }
             if !self.is_over(now) {
                 return None;
@@ -239,6 +238,17 @@ mod tests {
         );
         assert_eq!((summary.act.at, &*summary.act.request), (Timestamp(49_000), "request-49"));
         assert!(sink.is_empty());
+    }
+
+    #[test]
+    fn a_stop_ends_the_minute_whatever_time_the_last_drain_reads() {
+        let sink = AuditSink::new();
+        (0..3).for_each(|second| pull(&sink, Credential::Token, 1, second));
+        assert_eq!(pulls_in(&sink.take(10)), 1);
+        sink.tell_repeated(Timestamp(u64::MAX));
+        assert!(sink.has_repeated(Timestamp(3000)));
+        sink.tell_repeated(Timestamp(3000));
+        assert_eq!(pulls_in(&sink.take(10)), 2);
     }
 
     #[test]

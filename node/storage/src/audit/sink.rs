@@ -193,7 +193,10 @@ impl AuditSink {
     pub(super) fn tell_repeated(&self, now: Timestamp) {
         let mut queue = self.queue();
         queue.tell_repeated(now);
-        queue.due = now;
+        // After `end_counting`, every minute is over.
+        if queue.due != Timestamp(u64::MAX) {
+            queue.due = now;
+        }
     }
 
     /// Whether that is to be done.
@@ -201,7 +204,7 @@ impl AuditSink {
         let queue = self.queue();
         queue.repeated.is_over(now)
             || queue.refused_pulls.is_over(now)
-            || queue.pulls.iter().any(|pulls| pulls.is_over(now))
+            || queue.pulls.iter().any(|pulls| pulls.is_over(now.max(queue.due)))
     }
 
     /// The types that are not written from now on, whatever their source. What the log says of itself always is.

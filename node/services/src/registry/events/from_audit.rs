@@ -84,8 +84,8 @@ pub(super) fn event_of(entry: &AuditEntry, site: &str) -> Option<RegistryEvent> 
         (Operation::Pull, AuditResource::Artifact) => {
             let (repository, reference) = told.resource.split_once(':')?;
             let tags = (!reference.contains(':')).then(|| reference.to_owned()).into_iter().collect();
-            let count = after.get("count").map(|count| ("count".to_owned(), count.clone()));
-            (RegistryEventType::PullArtifact, repository.to_owned(), tags, count.into_iter().collect())
+            let summary = ["count", "since"].map(|key| Some((key.to_owned(), after.get(key)?.clone())));
+            (RegistryEventType::PullArtifact, repository.to_owned(), tags, summary.into_iter().flatten().collect())
         }
         (Operation::Create, AuditResource::Event) => (
             serde_json::from_value(after["type"].clone()).ok()?,

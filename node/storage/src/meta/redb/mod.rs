@@ -771,7 +771,8 @@ impl MetaStore for RedbMeta {
     }
 
     fn note_pulls(&self, pulls: Vec<ManifestPulls>) -> Answer<'_, ()> {
-        self.write(move |writing| writing.note_pulls(&pulls))
+        // The rows of each may lie in pages of their own.
+        Box::pin(self.queue.write(pulls.len() * 4096, move |writing| writing.note_pulls(&pulls)))
     }
 
     fn counts(&self) -> Answer<'_, Counts> {

@@ -1,7 +1,7 @@
 <!-- The entries of an audit log that match the filters in the address. -->
 <script lang="ts">
   import { api, at, containing, paged, type Api } from '@/api/client';
-  import { instant } from '@/frame/format';
+  import { count, instant } from '@/frame/format';
   import { address, setQuery } from '@/frame/router.svelte';
   import { Copy, Empty, PagedTable, Status, Time, type PageQuery } from '@/parts';
   import t from '@text/audit';
@@ -70,7 +70,7 @@
   {#snippet row(entry)}
     <td><Time at={entry.op_time} exact /></td>
     <td>{entry.username}</td>
-    <td>{operationOf(entry)}</td>
+    <td>{entry.count && entry.count > 1 ? t.repeated(operationOf(entry), count(entry.count)) : operationOf(entry)}</td>
     <td class="muted">{entry.resource_type.replaceAll('_', ' ')}</td>
     {const short = $derived(shortened(entry.resource))}
     <td>

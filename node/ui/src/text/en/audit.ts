@@ -33,6 +33,7 @@ export default {
   ]),
   create: 'Create',
   push: 'Push',
+  repeated: (operation: string, times: string) => `${operation}, ${times} times`,
 
   verify: 'Verify the log',
   verifying: 'Verifying…',
