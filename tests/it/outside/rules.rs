@@ -115,3 +115,32 @@ fn a_rule_keeps_to_its_options_and_to_the_guards_of_the_registry() {
         assert!(refusal.contains(says), "{flags}: {refusal}");
     }
 }
+
+#[test]
+fn whoever_takes_the_name_of_a_project_does_not_get_its_rules() {
+    let (node, there) = (TestNode::plain(), TestNode::plain());
+    let (admin, far) = (node.admin(), there.admin());
+    add_portolan(&node, "there", &there.registry().address());
+    push::project(&far, "vendor", false);
+    let secret = push::image(&far, "vendor/app", "1", "secret");
+    replication(&node, "create in --from there --repositories vendor/app --namespace base");
+    replication(&node, "create out --to there --repositories shop/** --namespace vendor");
+    create(
+        &admin,
+        "/users",
+        &json!({"username": "eve", "email": "eve@example.org", "realname": "Eve", "password": "Eve-password-1"}),
+    );
+    let eve = node.web().signed_in("eve", "Eve-password-1");
+    for name in ["base", "shop"] {
+        push::project(&eve, name, false);
+    }
+    push::image(&eve, "shop/app", "1", "forged");
+    for rule in ["in", "out"] {
+        let (execution, log) = run(&node, rule, "Failed");
+        assert!(format!("{execution}{log}").contains("save the rule again"), "{execution}{log}");
+    }
+    assert_eq!((named(&eve, "base/app", "1"), named(&far, "vendor/app", "1")), (None, Some(secret.digest.clone())));
+    replication(&node, "edit in --description accepted");
+    run(&node, "in", "Succeed");
+    assert_eq!(named(&eve, "base/app", "1"), Some(secret.digest));
+}

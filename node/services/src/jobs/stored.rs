@@ -123,10 +123,16 @@ impl State {
         }
     }
 
-    /// Removes ended jobs beyond those a kind keeps: the oldest of the account that has the most. The highest number stays, so
+    /// Removes ended jobs beyond those a kind keeps: the oldest of the project, or else the account, that has the most.
+    /// The highest number stays, so
     /// that it is not used again.
     pub(super) fn prune(&mut self, rules: &JobRules) {
-        let summary = |job: &StoredJob| Some((job.info.ended?, job.info.number, job.info.started_by.clone()));
+        let summary = |job: &StoredJob| {
+            // The node starts the scheduled jobs of all projects under one name.
+            let project = job.info.parameters.get("scope").and_then(|scope| scope.as_str());
+            let owner = project.filter(|_| job.info.started_by == "portolan").unwrap_or(&job.info.started_by);
+            Some((job.info.ended?, job.info.number, owner.to_owned()))
+        };
         let mut ended: Vec<_> = self.of(rules.name).jobs.values().filter_map(|job| job.read(summary)).collect();
         let surplus = ended.len().saturating_sub(rules.keep);
         ended.pop();

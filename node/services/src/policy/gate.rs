@@ -78,9 +78,15 @@ impl Gate {
     }
 
     /// The permit of a replication rule, whose author had rights in all projects. Its holder is nobody, so no gate makes
-    /// the exceptions for it that pushers and scanners get.
-    pub(crate) fn permit_of_rule<R: RepositoryRight>(&self, actor: Actor, repository: &RepositoryName) -> Permit<R> {
-        let project = self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope));
+    /// the exceptions for it that pushers and scanners get. `project`: the one that the rule began with.
+    pub(crate) fn permit_of_rule<R: RepositoryRight>(
+        &self,
+        actor: Actor,
+        repository: &RepositoryName,
+        project: Option<protocol::record::ScopeId>,
+    ) -> Permit<R> {
+        let project = project
+            .or_else(|| self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope)));
         let (holder, repository) = (PrincipalKind::Anonymous, repository.clone());
         let right = std::marker::PhantomData;
         Permit { actor, holder, repository, project, is_for_scanner: false, is_of_pull_key: false, right }

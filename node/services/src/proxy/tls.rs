@@ -1,8 +1,10 @@
-//! TLS to upstreams: whom this node believes, and how it proves who it is. State: the configuration, made once.
+//! TLS to upstreams: whom this node believes, and how it proves who it is. State: the system's roots, as last read.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use ground::cost::Mutex;
+use protocol::Timestamp;
 use protocol::seam::Clock;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
@@ -16,16 +18,16 @@ use ground::world::given::believing;
 
 /// The configuration for these terms; or, for people, why they can't be kept.
 pub(super) fn config(trust: &Trust, clock: Arc<dyn Clock>) -> Result<ClientConfig, String> {
-    let provider = Arc::new(ring::default_provider());
+    let (provider, now) = (Arc::new(ring::default_provider()), clock.now());
     let builder = ClientConfig::builder_with_details(Arc::clone(&provider), Arc::new(Time(clock)))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;
     let builder = if trust.insecure {
         builder.dangerous().with_custom_certificate_verifier(Arc::new(Anybody(provider)))
     } else if trust.authorities.is_empty() {
-        builder.with_root_certificates(known())
+        builder.with_root_certificates(known(now))
     } else {
-        let given = believing(known(), certificates(&trust.authorities)?, provider)?;
+        let given = believing(RootCertStore::clone(&known(now)), certificates(&trust.authorities)?, provider)?;
         builder.dangerous().with_custom_certificate_verifier(given)
     };
     let mut config = match &trust.client {
@@ -50,11 +52,16 @@ pub(crate) fn bare_tls(trust: &Trust, clock: Arc<dyn Clock>) -> Result<ClientCon
     Ok(config)
 }
 
-/// Whom the operating system believes.
-fn known() -> RootCertStore {
+/// Whom the operating system believes. It is read at most once a minute, since every webhook asks.
+fn known(now: Timestamp) -> Arc<RootCertStore> {
+    static LAST: Mutex<Option<(Timestamp, Arc<RootCertStore>)>> = Mutex::new(None);
+    let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, roots)) = last.as_ref().filter(|(read, _)| read.0.abs_diff(now.0) < 60_000) {
+        return Arc::clone(roots);
+    }
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    roots
+    Arc::clone(&last.insert((now, Arc::new(roots))).1)
 }
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {

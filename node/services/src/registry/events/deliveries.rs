@@ -179,7 +179,12 @@ impl Registry {
         } else if !self.sends(hook) {
             return Err(WebhookTestError::Elsewhere(self.sender_of(hook)));
         }
-        let _turn = self.events.tests.try_acquire().map_err(|_| WebhookTestError::Busy)?;
+        let _turn = self
+            .events
+            .tests
+            .take(self.party_of_scope(permit.project().scope))
+            .await
+            .map_err(|_| WebhookTestError::Busy)?;
         let (project, mut random) = (permit.project(), [0; 16]);
         self.entropy.fill(&mut random);
         let id = format!("{:032x}", u128::from_be_bytes(random));

@@ -19,9 +19,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use ground::cost::Mutex;
+use ground::workers::places::{WorkLimits, WorkSlots};
 use protocol::record::ScopeId;
 use storage::meta::MetaError;
-use tokio::sync::Semaphore;
 
 pub use deliveries::{WebhookDelivery, WebhookTestError};
 pub(super) use from_audit::NotedEvent;
@@ -36,7 +36,10 @@ pub(super) const ALLOWED_NETWORKS: &str = "webhook_allowed_networks";
 pub(super) const EACH_SITE: &str = "*";
 
 /// Test deliveries that run at once.
-const TESTS_AT_ONCE: usize = 8;
+const TESTS: WorkLimits = WorkLimits { places: 8, places_each: 2, waiting: 0, waiting_each: 0 };
+
+/// Deliveries that run at once. Each has a socket. One party has room for all webhooks of a project.
+const DELIVERIES: WorkLimits = WorkLimits { places: 256, places_each: 64, waiting: 1024, waiting_each: 256 };
 
 /// Why events could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -54,12 +57,13 @@ pub enum EventError {
 pub(super) struct EventsState {
     /// The queues at this site, by the project and id of their webhook.
     queues: Mutex<BTreeMap<(ScopeId, u32), Arc<queue::WebhookQueue>>>,
-    tests: Semaphore,
+    tests: WorkSlots,
+    deliveries: WorkSlots,
 }
 
 impl Default for EventsState {
     fn default() -> Self {
-        Self { queues: Mutex::default(), tests: Semaphore::new(TESTS_AT_ONCE) }
+        Self { queues: Mutex::default(), tests: WorkSlots::new(TESTS), deliveries: WorkSlots::new(DELIVERIES) }
     }
 }
 

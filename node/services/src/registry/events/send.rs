@@ -1,10 +1,11 @@
-//! Delivers the queue of one webhook, in order. State: one task and one connection for each queue, so a receiver that is
-//! slow or dead delays nothing else.
+//! Delivers the queue of one webhook, in order. State: one task for each queue, so a receiver that is
+//! slow or dead delays nothing else. A connection stays open only while the next event can follow at once.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ground::workers::places::WorkSlot;
 use http::StatusCode;
 use protocol::Timestamp;
 use protocol::record::ScopeId;
@@ -38,6 +39,9 @@ const LOGGED_ATTEMPTS: usize = 10;
 
 /// The pause after the store failed.
 const STORE_PAUSE: Duration = Duration::from_secs(5);
+
+/// The pause of a webhook that found the line for deliveries full.
+const CROWDED_PAUSE: Duration = Duration::from_secs(15);
 
 /// How one attempt ended.
 #[derive(Debug, Default)]
@@ -150,6 +154,7 @@ impl Registry {
         client: &mut OpenClient,
     ) -> Result<(), MetaError> {
         if queue.pending() == 0 || self.active_webhook(queue).is_none() {
+            *client = None;
             queue.wake.notified().await;
             return Ok(());
         }
@@ -160,11 +165,13 @@ impl Registry {
             return Ok(());
         };
         if let Some(due) = delivery.next_attempt {
+            *client = None;
             tokio::select! {
                 () = clock.sleep(due.since(clock.now()).min(LONGEST_ASKED)) => {}
                 () = queue.retry.notified() => {}
             }
         }
+        let Some(_place) = self.place_of_delivery(queue, client).await else { return Ok(()) };
         let Some(hook) = self.active_webhook(queue) else { return Ok(()) };
         let attempt = self.send_event((queue.head().scope, &hook), &delivery.event, clock.now(), client).await;
         if !attempt.is_delivered && delivery.attempts == 0 {
@@ -186,6 +193,19 @@ impl Registry {
             queue.finished.store(number, Ordering::Release);
         }
         Ok(())
+    }
+
+    /// A turn to send. `None` after a pause, when too many wait.
+    async fn place_of_delivery(&self, queue: &WebhookQueue, client: &mut OpenClient) -> Option<WorkSlot> {
+        let places = &self.events.deliveries;
+        if places.load().1 > 0 {
+            *client = None;
+        }
+        let place = places.take(self.party_of_scope(queue.head().scope)).await.ok();
+        if place.is_none() {
+            self.clock.sleep(CROWDED_PAUSE).await;
+        }
+        place
     }
 
     /// Sends an event once.

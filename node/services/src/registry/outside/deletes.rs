@@ -52,6 +52,8 @@ impl Attempt<'_> {
         if !self.of.run.rule.deletes
             || !self.of.run.selection.takes_whole_repositories()
             || self.digest_here(&reference).await?.is_some()
+            // A record that is void, or of another project, can name any manifest.
+            || self.of.run.registry.store.meta().deleted_manifest(&self.of.here, &digest).await?.is_none()
             || self.at_destination(&reference).await?.is_none()
         {
             return Ok(());

@@ -32,7 +32,7 @@ impl Transfer<'_> {
         let run = self.run;
         let actor = Actor { name: format!("replication rule {}", run.rule.id).into(), via: ActorOrigin::default() };
         let actor = origin::marked(&actor, &origin::of_upstream(&run.upstream));
-        Gate::new(Arc::clone(&run.registry.directory)).permit_of_rule(actor, repository)
+        Gate::new(Arc::clone(&run.registry.directory)).permit_of_rule(actor, repository, self.project.get().copied())
     }
 
     pub(super) fn request(&self) -> Arc<str> {
@@ -45,12 +45,36 @@ impl Transfer<'_> {
         if registry.mirror.place(here).is_some() {
             return Err(TransferError::Lasting(format!("{} is a proxy project: rules do not use it", here.project())));
         }
+        self.check_project()?;
         if self.run.rule.pulls {
             registry.check_region(here)?;
         } else if registry.residency_of(here).is_some() {
             let why =
                 "a replication policy keeps this repository within its allowed regions, so no rule pushes it outside";
             return Err(TransferError::lasting(why));
+        }
+        Ok(())
+    }
+
+    /// A rule has names, and any account can take a free one. So a project that an ordinary account created after the rule
+    /// was saved is neither filled nor, under a name that the rule spells out, sent. A transfer keeps to its first project.
+    pub(super) fn check_project(&self) -> Result<(), TransferError> {
+        let (rule, selection, name) = (&self.run.rule, &self.run.selection, self.here.project());
+        let found = self.run.registry.directory.read(|book| {
+            let project = book.project(&name)?;
+            let is_of_administrator = book.owner_of(project).is_some_and(|owner| owner.is.administrator);
+            Some((project.scope, is_of_administrator || project.settings.created < rule.updated))
+        });
+        let Some((scope, is_meant)) = found else { return Ok(()) };
+        let is_named = rule.pulls || selection.exact_projects().is_some() || selection.exact_repositories().is_some();
+        if is_named && !is_meant {
+            return Err(TransferError::Lasting(format!(
+                "the project {name} was created after this rule was saved, and not by an administrator: if the rule is meant \
+                 for it, save the rule again"
+            )));
+        }
+        if *self.project.get_or_init(|| scope) != scope {
+            return Err(TransferError::Lasting(format!("the name {name} has passed to another project")));
         }
         Ok(())
     }
@@ -126,7 +150,7 @@ impl Attempt<'_> {
             return Ok(());
         }
         if registry.directory.read(|book| book.project(&project).is_some()) {
-            return Ok(());
+            return of.check_project();
         }
         let act = registry.act(of.permit::<crate::policy::PushRight>(&of.here).actor(), &of.request());
         match registry.make_project(&act, NewProject::named(project.clone()), None).await {
@@ -137,7 +161,7 @@ impl Attempt<'_> {
             }
             Err(error) => return Err(TransferError::lasting(error)),
         }
-        Ok(())
+        of.check_project()
     }
 
     pub(super) async fn digest_here(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {

@@ -43,6 +43,8 @@ pub(super) struct Transfer<'a> {
     pub(super) labels: OnceLock<BTreeMap<Digest, Vec<String>>>,
     /// What a dry run has counted.
     pub(super) counted: Mutex<BTreeSet<Digest>>,
+    /// The project of `here`, once it is known.
+    pub(super) project: OnceLock<protocol::record::ScopeId>,
     failures: Mutex<Vec<String>>,
     saved: Mutex<Duration>,
 }
@@ -79,6 +81,7 @@ impl<'a> Transfer<'a> {
             there: there.parse().map_err(|why: protocol::name::NameError| wrong(&there, &why))?,
             saved: run.registry.clock.monotonic().into(),
             listed: OnceLock::new(),
+            project: OnceLock::new(),
             labels: OnceLock::new(),
             counted: Mutex::default(),
             failures: Mutex::default(),
