@@ -4,10 +4,13 @@
 /// The most characters of a pattern, and the most alternatives that its braces may give.
 const MAX_LENGTH: usize = 8192;
 const MAX_ALTERNATIVES: usize = 1024;
+/// The most characters of all those alternatives together.
+const MAX_EXPANDED: usize = 65_536;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Token {
     Star,
+    Literal(u8),
     /// One character that is in one of the ranges, or (`true`) in none.
     One(bool, Vec<(char, char)>),
 }
@@ -41,6 +44,11 @@ impl Doublestar {
             if open.len() + alternatives.len() > MAX_ALTERNATIVES {
                 return Err(format!("its braces give more than {MAX_ALTERNATIVES} alternatives"));
             }
+            if open.iter().chain(alternatives.iter().map(|(text, _)| text)).map(String::len).sum::<usize>()
+                > MAX_EXPANDED
+            {
+                return Err(format!("its braces give more than {MAX_EXPANDED} characters"));
+            }
         }
         Ok(Self { alternatives })
     }
@@ -62,6 +70,12 @@ impl Doublestar {
     #[must_use]
     pub const fn choices(&self) -> usize {
         self.alternatives.len()
+    }
+
+    /// The characters of all those patterns. Memory and the time of a match grow with it.
+    #[must_use]
+    pub fn expanded_length(&self) -> usize {
+        self.alternatives.iter().map(|(text, _)| text.len() + 1).sum()
     }
 
     /// Whether it is only stars.
@@ -124,7 +138,7 @@ fn component(text: &str) -> Result<Component, String> {
                 rest = after.chars();
                 read_class(class)
             }
-            c if c.is_ascii_alphanumeric() || "._-".contains(c) => Token::One(false, vec![(c, c)]),
+            c if c.is_ascii_alphanumeric() || "._-".contains(c) => Token::Literal(c as u8),
             ',' => return Err("write several names in braces: {a,b}".into()),
             c => return Err(format!("no name has the character {c:?}; patterns have *, **, ?, [a-z] and {{a,b}}")),
         });
@@ -151,6 +165,7 @@ fn read_class(class: &str) -> Token {
 fn matches_part(tokens: &[Token], part: &str) -> bool {
     let fits = |token: &Token, byte: &u8| match token {
         Token::Star => false,
+        Token::Literal(literal) => literal == byte,
         Token::One(is_negated, ranges) => {
             ranges.iter().any(|(low, high)| (*low..=*high).contains(&char::from(*byte))) != *is_negated
         }
@@ -195,7 +210,7 @@ mod tests {
         }
         assert_eq!(Doublestar::parse("l/{a,b}").unwrap().exact(), Some(vec!["l/b", "l/a"]));
         assert_eq!(Doublestar::parse("l/*").unwrap().exact(), None);
-        for wrong in ["{a", "a}", "[a", "a,b", "^v.+$", &"{a,b}".repeat(11)] {
+        for wrong in ["{a", "a}", "[a", "a,b", "^v.+$", &"{a,b}".repeat(11), &("{a,b}".repeat(8) + &"x".repeat(4000))] {
             assert!(Doublestar::parse(wrong).is_err(), "{wrong}");
         }
     }

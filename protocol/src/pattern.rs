@@ -9,6 +9,12 @@ pub fn matches(pattern: &str, path: &str) -> bool {
     middle.is_some_and(|middle| matches_stars(&pattern[first..=last], middle))
 }
 
+/// The length of a pattern from its first star to its last, by which the time of a match grows.
+#[must_use]
+pub fn wildcard_length(pattern: &str) -> usize {
+    pattern.trim_matches(|c| c != '*').len()
+}
+
 fn matches_stars(pattern: &str, path: &str) -> bool {
     let (pattern, path) = (pattern.as_bytes(), path.as_bytes());
     // Which prefixes of the path the pattern so far can stand for.

@@ -76,11 +76,15 @@ impl ImageFacts<'_> {
         })
     }
 
-    fn is_excepted(&self, finding: &Finding, now: Timestamp) -> bool {
-        self.exceptions_from(ExceptedRule::Finding, now).any(|exception| {
-            exception.cve.eq_ignore_ascii_case(&finding.id)
-                && (exception.package.is_empty() || exception.package == finding.package)
-        })
+    /// A test of whether a finding is excepted. Both can number thousands, so the exceptions are indexed first.
+    fn excepted_findings(&self, now: Timestamp) -> impl Fn(&Finding) -> bool {
+        let keyed = |exception: &GateException| (exception.cve.to_ascii_lowercase(), exception.package.clone());
+        let excepted: std::collections::BTreeSet<_> =
+            self.exceptions_from(ExceptedRule::Finding, now).map(keyed).collect();
+        move |finding| {
+            let has = |package: &str| excepted.contains(&(finding.id.to_ascii_lowercase(), package.to_owned()));
+            !excepted.is_empty() && (has("") || has(&finding.package))
+        }
     }
 }
 
@@ -124,10 +128,9 @@ fn objections_to_findings(
             (Finding { severity: group.severity, first_seen: group.first_seen, ..Finding::default() }, group.count)
         })
         .collect();
+    let is_excepted = facts.excepted_findings(now);
     let listed = verdict.findings.iter().filter(|finding| {
-        counts(finding.severity, !finding.fixed.is_empty())
-            && !facts.is_excepted(finding, now)
-            && !(facts.is_dismissed)(finding)
+        counts(finding.severity, !finding.fixed.is_empty()) && !is_excepted(finding) && !(facts.is_dismissed)(finding)
     });
     let ends = |finding: &Finding| finding.first_seen.plus(Duration::from_secs(gate.grace));
     let (mut due, mut coming) = ((None::<&Finding>, 0_u32), (None::<&Finding>, 0_u32));

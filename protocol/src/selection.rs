@@ -63,8 +63,17 @@ impl TagSelector {
     /// How many patterns it has, with those that braces give.
     #[must_use]
     pub fn patterns(&self) -> usize {
-        let all = [&self.repositories, &self.tags].into_iter().flat_map(|it| it.included.iter().chain(&it.excluded));
-        all.map(Doublestar::choices).sum()
+        self.all().map(Doublestar::choices).sum()
+    }
+
+    /// The characters of those patterns.
+    #[must_use]
+    pub fn expanded_length(&self) -> usize {
+        self.all().map(Doublestar::expanded_length).sum()
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Doublestar> {
+        [&self.repositories, &self.tags].into_iter().flat_map(|it| it.included.iter().chain(&it.excluded))
     }
 
     /// Whether it is about a repository, named without its project.

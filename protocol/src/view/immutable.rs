@@ -28,9 +28,9 @@ pub struct ImmutableRefusal {
     pub rule: String,
 }
 
-/// The enabled immutability rules of one project, parsed.
+/// The enabled immutability rules of one project, parsed. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct ImmutableTags(Vec<(String, TagSelector)>);
+pub struct ImmutableTags(std::sync::Arc<[(String, TagSelector)]>);
 
 impl ImmutableTags {
     /// A rule that can't be parsed protects all tags.
@@ -42,7 +42,7 @@ impl ImmutableTags {
 
     /// Whether no rule is enabled.
     #[must_use]
-    pub const fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 

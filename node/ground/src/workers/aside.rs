@@ -15,6 +15,8 @@ pub struct SlotPools {
 
 tokio::task_local! {
     static CURRENT: (SlotPools, Party, Cell<Option<WorkSlot>>);
+    /// Set within a wait, so that a wait inside it does not queue for a second slot.
+    static IS_ASIDE: ();
 }
 
 impl SlotPools {
@@ -29,7 +31,8 @@ impl SlotPools {
 /// # Errors
 /// [`WorkQueueFull`] when too many wait already.
 pub async fn wait_aside<T>(wait: impl Future<Output = T>) -> Result<T, WorkQueueFull> {
-    let Ok((pools, party)) = CURRENT.try_with(|(pools, party, _)| (pools.clone(), *party)) else {
+    let current = CURRENT.try_with(|(pools, party, _)| (pools.clone(), *party));
+    let (Ok((pools, party)), Err(_)) = (current, IS_ASIDE.try_with(|()| ())) else {
         return Ok(wait.await);
     };
     let waiting = tokio::select! {
@@ -39,7 +42,7 @@ pub async fn wait_aside<T>(wait: impl Future<Output = T>) -> Result<T, WorkQueue
     };
     // The task always holds one of the two slots, so the number of such tasks is bounded.
     CURRENT.with(|(.., slot)| slot.set(Some(waiting)));
-    let outcome = wait.await;
+    let outcome = IS_ASIDE.scope((), wait).await;
     let working = pools.working.take(party).await?;
     CURRENT.with(|(.., slot)| slot.set(Some(working)));
     Ok(outcome)
@@ -63,5 +66,7 @@ mod tests {
             answer.send(7).unwrap();
         };
         assert_eq!(tokio::join!(first, second).0, Ok(Ok(7)));
+        let slot = pools.working.take(Party::User(1)).await.unwrap();
+        assert_eq!(pools.clone().run(Party::User(1), slot, wait_aside(wait_aside(async { 8 }))).await, Ok(Ok(8)));
     }
 }

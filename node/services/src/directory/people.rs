@@ -419,7 +419,7 @@ impl DirectoryDraft<'_> {
             check_pattern(pattern)?;
             let theirs = self.book.members(&project.scope).filter(|(other, _)| other.entity == key.entity);
             let patterns = theirs.filter_map(|(other, _)| other.repositories.as_ref()).chain([pattern]);
-            if patterns.map(|pattern| pattern.trim_matches(|c| c != '*').len()).sum::<usize>() > MAX_WILDCARDS {
+            if patterns.map(|pattern| protocol::pattern::wildcard_length(pattern)).sum::<usize>() > MAX_WILDCARDS {
                 return Err(DirectoryError::Invalid(format!(
                     "the patterns of {name} in one project may total at most {MAX_WILDCARDS} characters, counted \
                      from the first * to the last: use fewer or simpler patterns"

@@ -341,7 +341,8 @@ impl Registry {
                 child.id = view.map_or(0, |view| view.id);
             }
         }
-        let immutable = self.immutable_tags(name);
+        room.immutable.take_if(|(project, _)| project.as_str() != name.project_str());
+        let immutable = room.immutable.get_or_insert_with(|| (name.project(), self.immutable_tags(name))).1.clone();
         Ok(Artifact { view, repository, tags, immutable, described, accessories, labels })
     }
 

@@ -36,11 +36,13 @@ pub(super) struct Room {
     parsed: u64,
     children: usize,
     tags: usize,
+    /// The immutability rules of the last project, so that its artifacts share them.
+    pub(super) immutable: Option<(protocol::ProjectName, protocol::view::ImmutableTags)>,
 }
 
 impl Default for Room {
     fn default() -> Self {
-        Self { bytes: MAX_READ, parsed: MAX_PARSED, children: MAX_CHILDREN, tags: MAX_TAGS.0 }
+        Self { bytes: MAX_READ, parsed: MAX_PARSED, children: MAX_CHILDREN, tags: MAX_TAGS.0, immutable: None }
     }
 }
 

@@ -12,6 +12,7 @@ use crate::directory::{ProjectEntry, ProxySettings};
 use crate::fetch::FetchError;
 use crate::jobs::JobHandle;
 use crate::policy::{Permit, ProjectPermit, PullRight};
+use ground::workers::aside::wait_aside;
 use ground::workers::breathe;
 
 /// A project that stands for a registry, to who names that registry.
@@ -102,7 +103,8 @@ impl Registry {
                 return self.if_permitted(permit, own.into()).await?.ok_or(ManifestError::Unknown);
             }
         }
-        Ok(Box::pin(self.mirror.manifest(&place, reference, head)).await?)
+        let asked = wait_aside(Box::pin(self.mirror.manifest(&place, reference, head)));
+        Ok(Box::pin(asked).await.map_err(|full| FetchError::Unreachable(full.to_string()))??)
     }
 
     /// Refuses a blob of a repository that the project's patterns exclude, unless a manifest that was pushed here needs it.

@@ -49,3 +49,32 @@ async fn an_account_cannot_use_up_the_ids_of_a_site_in_a_day() {
     assert_eq!(edge.by("eve", "DELETE", "/projects/last", &json!(null)).await.status, 200);
     assert_eq!(edge.app.changes.count(EVE, now + Duration::from_secs(24 * 3600), 0), 0);
 }
+
+/// Patterns are matched on the threads of pulls and in the only writer, so each kind that has some needs a total.
+#[tokio::test]
+async fn the_patterns_of_a_project_have_a_budget_together() {
+    use serde_json::{Value, json};
+    let edge = Edge::start().await;
+    let project = edge.admin("GET", "/api/v2.0/projects/open", "", b"").await.json()["project_id"].clone();
+    let (stars, braces) = (format!("*{}*", "a".repeat(250)), format!("{{a,b}}{{c,d}}{}", "x".repeat(200)));
+    let kinds: [(&str, Value); 4] = [
+        ("/projects/open/immutable-rules", json!({ "tags": [braces] })),
+        ("/projects/open/retention-rules", json!({ "tags": [braces] })),
+        ("/mesh/gates", json!({ "scope": "p", "project_id": project, "severity": "high", "repositories": [stars] })),
+        (
+            "/mesh/projects/open/exceptions",
+            json!({ "cve": "CVE-1", "repository": stars, "reason": "r", "until": "30d" }),
+        ),
+    ];
+    for (path, mut body) in kinds {
+        let mut answers = Vec::new();
+        for number in 0..20 {
+            body["name"] = format!("n{number}").into();
+            let (path, json) = (format!("/api/v2.0{path}"), "Content-Type: application/json\r\n");
+            answers.push(edge.admin("POST", &path, json, body.to_string().as_bytes()).await);
+        }
+        let refused = answers.iter().find(|answer| answer.status != 201).unwrap_or_else(|| panic!("{path}"));
+        let said = String::from_utf8_lossy(&refused.body);
+        assert!(answers[3].status == 201 && said.contains("characters"), "{path}: {said}");
+    }
+}

@@ -186,6 +186,9 @@ impl GovernedResource for ExceptionKind {
         new: &GateException,
     ) -> Result<(), DirectoryError> {
         check_repositories(context, &new.repository)?;
+        let all = <GateException as crate::directory::StoredItem>::all(context.book, context.scope);
+        let others = all.iter().filter(|other| old.is_none_or(|old| old.id != other.id));
+        super::check_wildcards("exceptions", 4096, others.chain([new]).map(|exception| &exception.repository))?;
         if new.floor && !context.is_administrator && old != Some(new) {
             return Err(DirectoryError::Refused(
                 "only a system administrator can make exceptions from the mesh's gates".into(),

@@ -247,6 +247,9 @@ impl GovernedResource for GateKind {
 
     fn check(context: &ItemContext<'_>, old: Option<&PullGate>, new: &PullGate) -> Result<(), DirectoryError> {
         new.repositories.iter().try_for_each(|pattern| check_repositories(context, pattern))?;
+        let all = PullGate::all(context.book, context.scope);
+        let others = all.iter().filter(|gate| old.is_none_or(|old| old.id != gate.id));
+        super::check_wildcards("gates", 1024, others.chain([new]).flat_map(|gate| &gate.repositories))?;
         let mesh = &context.registry.mesh;
         let mut added = new.scanned_at.iter().filter(|site| old.is_none_or(|old| !old.scanned_at.contains(*site)));
         if let Some(site) = added.find(|site| **site != mesh.name() && mesh.node_let_in(site).is_none()) {

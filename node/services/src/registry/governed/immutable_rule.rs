@@ -125,6 +125,9 @@ impl GovernedResource for ImmutableRuleKind {
         old: Option<&ImmutableRule>,
         new: &ImmutableRule,
     ) -> Result<(), DirectoryError> {
+        let all = <ImmutableRule as crate::directory::StoredItem>::all(context.book, context.scope).into_iter();
+        let others = all.filter(|rule| old.is_none_or(|old| old.id != rule.id));
+        selection::check_total(others.map(|rule| rule.selection), &new.selection)?;
         selection::check_below_project(context, old.map(|old| &old.selection), &new.selection)
     }
 

@@ -332,6 +332,21 @@ fn check_repositories(context: &ItemContext<'_>, pattern: &str) -> Result<(), Di
     }
 }
 
+/// Refuses patterns of repositories that together would slow pulls, which compare them all.
+fn check_wildcards<'a>(
+    what: &str,
+    most: usize,
+    patterns: impl Iterator<Item = &'a String>,
+) -> Result<(), DirectoryError> {
+    if patterns.map(|pattern| protocol::pattern::wildcard_length(pattern)).sum::<usize>() > most {
+        return Err(invalid(format!(
+            "the patterns of all {what} here may total {most} characters, counted from the first * to the last: use \
+             fewer or simpler patterns"
+        )));
+    }
+    Ok(())
+}
+
 /// Reads a variant of an enum from its word, in any letter case.
 fn from_word<T: DeserializeOwned>(field: &str, word: &str, choices: &str) -> Result<T, DirectoryError> {
     let variant = serde_json::from_value(word.trim().to_ascii_lowercase().into());

@@ -12,6 +12,8 @@ use crate::directory::DirectoryError;
 /// The most patterns of a rule, with those that braces give, and the most bytes of them all. Tag writes evaluate them.
 const MAX_PATTERNS: usize = 256;
 const MAX_BYTES: usize = 4096;
+/// The most characters in the patterns of all rules of one kind in a project, with their braces expanded.
+const MAX_EXPANDED: usize = 8192;
 
 pub(super) const REPOSITORIES: FieldSpec =
     FieldSpec::new("repositories", Set("PATTERN"), "Repositories, without the project: app, 'team/**'. Default: all")
@@ -52,6 +54,21 @@ pub(in crate::registry) fn check(selection: &TagSelection) -> Result<(), Directo
         return Err(invalid(format!("the tag pattern {pattern:?} can't match, because no tag has a /")));
     }
     if TagSelector::parse(selection).map_err(invalid)?.patterns() > MAX_PATTERNS { Err(too_large()) } else { Ok(()) }
+}
+
+/// Refuses a selection that makes a project's rules of one kind too costly to evaluate. `others`: those of its other rules.
+pub(super) fn check_total(
+    others: impl Iterator<Item = TagSelection>,
+    new: &TagSelection,
+) -> Result<(), DirectoryError> {
+    let length = |selection: &TagSelection| TagSelector::parse(selection).map_or(0, |it| it.expanded_length());
+    if others.map(|other| length(&other)).sum::<usize>() + length(new) > MAX_EXPANDED {
+        return Err(invalid(format!(
+            "a project's rules of one kind may have {MAX_EXPANDED} characters of patterns, with braces expanded: use \
+             fewer or shorter ones"
+        )));
+    }
+    Ok(())
 }
 
 /// Refuses a new pattern of repositories that repeats the project: it would silently match nothing.

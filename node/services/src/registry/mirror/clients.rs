@@ -144,7 +144,11 @@ pub(super) fn operators(
     if matches!(is.name.rsplit_once('.'), Some((_, "helper" | "allow"))) {
         return None;
     }
-    let there = |path: &PathBuf| fs.file_len(path).is_ok_and(|len| len.is_some());
+    // A file system that ignores case would give the login of `hub` to an upstream `HUB`.
+    let is_spelt_so = |path: &PathBuf| {
+        fs.list(directory).map_or(true, |all| all.iter().any(|entry| path.file_name() == Some(entry.name.as_ref())))
+    };
+    let there = |path: &PathBuf| fs.file_len(path).is_ok_and(|len| len.is_some()) && is_spelt_so(path);
     let (helper, file) = (directory.join(format!("{}.helper", is.name)), directory.join(&is.name));
     if there(&helper) {
         Some(UpstreamCredentials::Helper(helper))

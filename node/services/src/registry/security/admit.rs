@@ -223,10 +223,14 @@ impl Registry {
         };
         let is_missing = facts.attachments.iter().any(|attachment| attachment.checked.is_none());
         if is_missing || (at.proxy.is_some() && at.rules.reads_signatures()) {
-            tokio::select! {
-                () = Box::pin(bring) => {}
-                () = self.clock.sleep(wait) => {}
-            }
+            let bounded = async {
+                tokio::select! {
+                    () = Box::pin(bring) => {}
+                    () = self.clock.sleep(wait) => {}
+                }
+            };
+            // When too many wait, the signatures stay missing.
+            let _ = ground::workers::aside::wait_aside(Box::pin(bounded)).await;
         }
     }
 
@@ -339,10 +343,10 @@ impl Registry {
                 (false, _) => refusal = refusal.or_else(|| Some(self.refusal(at, &facts, &objections))),
             }
         }
-        if refusal.is_none()
-            && let Some(image) = Box::pin(self.denied_image_of(&at.rules, blob)).await?
-        {
-            Self::check_denial(at, &image)?;
+        if refusal.is_none() && Box::pin(self.denied_image_of(&at.rules, blob)).await?.is_some() {
+            // The image may be another project's, so neither it nor the reason is named.
+            let message = "this blob belongs to a denied image, and to no image that this repository serves".to_owned();
+            return Err(Self::bare_refusal(blob, "denied", message, "pull an image that needs it".to_owned()).into());
         }
         // podman would run an image whose layers are merely called signatures.
         if is_bound && could_run && refusal.is_none() {
