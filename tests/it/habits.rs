@@ -63,6 +63,25 @@ fn the_audit_log_has_the_exact_number_of_an_accounts_pulls_after_a_stop() {
 }
 
 #[test]
+fn a_blob_that_was_pulled_and_then_lost_its_bytes_is_found_by_the_scrub_and_by_pulls() {
+    let node = TestNode::plain();
+    let [cut, removed, pulled] = [1, 2, 3].map(|byte| {
+        let digest = push::blob(&node.admin(), "library/app", &vec![byte; 300_000]);
+        let (path, hex) = (format!("/v2/library/app/blobs/{digest}"), &digest["sha256:".len()..]);
+        node.web().get(&path).expect(200);
+        (path, node.data().join("blobs/sha256").join(&hex[..2]).join(hex))
+    });
+    std::fs::File::options().write(true).open(&cut.1).unwrap().set_len(100_000).unwrap();
+    std::fs::remove_file(&removed.1).unwrap();
+    node.cli(&["scrub"]).expect_failure();
+    for (path, _) in [cut, removed] {
+        node.web().send("HEAD", &path, &[], &[]).expect(404);
+    }
+    std::fs::remove_file(&pulled.1).unwrap();
+    wait::until("a pull to notice", SOON, || (node.web().get(&pulled.0).status == 404).then_some(()));
+}
+
+#[test]
 fn the_signal_of_a_renewal_hook_does_not_end_a_service() {
     let mut node = TestNode::plain();
     process::output("sh", &["-c", &format!("kill -HUP {}", node.id())]);

@@ -154,7 +154,7 @@ impl Scrub {
     }
 
     async fn read(&mut self, digest: &Digest, row: &BlobRow) -> Result<Outcome, StoreError> {
-        let Some(blob) = self.store.open(digest)? else { return Ok(Outcome::Absent) };
+        let Some(blob) = self.store.blobs().open_afresh(digest)? else { return Ok(Outcome::Absent) };
         let mut reading = Reading::new(blob, digest);
         loop {
             let began = self.clock.monotonic();

@@ -473,7 +473,7 @@ impl Store {
     }
 
     fn is_whole(&self, digest: &Digest, row: &BlobRow) -> Result<bool, StoreError> {
-        Ok(self.engines.blobs.open(digest)?.is_some_and(|open| open.size == row.size))
+        Ok(self.engines.blobs.open_afresh(digest)?.is_some_and(|open| open.size == row.size))
     }
 
     /// For a rebuild: brings bytes back from the trash that a row points at and that are not whole where they should

@@ -325,7 +325,7 @@ impl BlobStore for FileBlobs {
     }
 
     fn open(&self, digest: &Digest) -> Result<Option<OpenBlob>, BlobStoreError> {
-        let began = match self.0.handles.get(digest) {
+        let began = match self.0.handles.get(digest, self.0.clock.monotonic()) {
             Ok(open) => return Ok(Some(open)),
             Err(began) => began,
         };
@@ -338,6 +338,11 @@ impl BlobStore for FileBlobs {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error.into()),
         }
+    }
+
+    fn open_afresh(&self, digest: &Digest) -> Result<Option<OpenBlob>, BlobStoreError> {
+        self.0.handles.forget(digest);
+        self.open(digest)
     }
 
     fn open_tree(&self, digest: &Digest) -> Result<Option<OpenBlob>, BlobStoreError> {

@@ -2,11 +2,13 @@
 //!
 //! State: a bounded table in memory. A handle stays valid when its name is taken away, so a stale one would go on serving
 //! bytes that were quarantined or removed. Therefore whoever changes a name calls [`Handles::forget`] after the change,
-//! and an open that began before it is not kept: it carries the epoch it began in.
+//! and an open that began before it is not kept: it carries the epoch it began in. Other programs and failing disks tell
+//! nobody, so a handle is used for a second only.
 
 use std::collections::HashMap;
 use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use ground::cost::Mutex;
 use protocol::Digest;
@@ -16,6 +18,8 @@ use super::OpenBlob;
 /// Handles kept, all shards together; each costs a file descriptor.
 const KEPT: usize = 512;
 const SHARDS: usize = 16;
+/// How long a handle stands for its name.
+const TRUSTED: Duration = Duration::from_secs(1);
 
 /// Open files by digest.
 #[derive(Debug)]
@@ -35,11 +39,13 @@ struct Shard {
 struct Entry {
     blob: OpenBlob,
     used: u64,
+    /// By the monotonic clock.
+    opened: Duration,
 }
 
 /// When an open began. Without it nothing is kept.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Began(u64);
+pub(super) struct Began(u64, Duration);
 
 impl Default for Handles {
     fn default() -> Self {
@@ -58,15 +64,15 @@ impl Handles {
     }
 
     /// An open handle, or the right to bring one.
-    pub(super) fn get(&self, digest: &Digest) -> Result<OpenBlob, Began> {
+    pub(super) fn get(&self, digest: &Digest, now: Duration) -> Result<OpenBlob, Began> {
         let mut shard = self.shard(digest);
         let epoch = shard.epoch;
-        match shard.open.get_mut(digest) {
+        match shard.open.get_mut(digest).filter(|entry| now < entry.opened + TRUSTED) {
             Some(entry) => {
                 entry.used = self.tick();
                 Ok(entry.blob.clone())
             }
-            None => Err(Began(epoch)),
+            None => Err(Began(epoch, now)),
         }
     }
 
@@ -77,13 +83,13 @@ impl Handles {
         if shard.epoch != began.0 {
             return;
         }
-        if shard.open.len() >= KEPT / SHARDS {
+        if shard.open.len() >= KEPT / SHARDS && !shard.open.contains_key(digest) {
             let oldest = shard.open.iter().min_by_key(|(_, entry)| entry.used).map(|(digest, _)| *digest);
             if let Some(oldest) = oldest {
                 shard.open.remove(&oldest);
             }
         }
-        shard.open.insert(*digest, Entry { blob: blob.clone(), used });
+        shard.open.insert(*digest, Entry { blob: blob.clone(), used, opened: began.1 });
     }
 
     /// The name changed: what was open under it is no longer what it names. Call it after the change.
@@ -110,21 +116,22 @@ mod tests {
     fn a_handle_is_kept_until_its_name_changes() {
         let (handles, scratch) = (Handles::default(), Scratch::new());
         let digest = Digest::sha256(b"x");
-        let began = handles.get(&digest).unwrap_err();
+        let began = handles.get(&digest, Duration::ZERO).unwrap_err();
         handles.keep(&digest, &blob(&scratch, 7), began);
-        assert_eq!(handles.get(&digest).unwrap().size, 7);
+        assert_eq!(handles.get(&digest, Duration::ZERO).unwrap().size, 7);
+        assert!(handles.get(&digest, TRUSTED).is_err());
         handles.forget(&digest);
-        assert!(handles.get(&digest).is_err());
+        assert!(handles.get(&digest, Duration::ZERO).is_err());
     }
 
     #[test]
     fn an_open_that_began_before_the_change_is_not_kept() {
         let (handles, scratch) = (Handles::default(), Scratch::new());
         let digest = Digest::sha256(b"x");
-        let began = handles.get(&digest).unwrap_err();
+        let began = handles.get(&digest, Duration::ZERO).unwrap_err();
         handles.forget(&digest);
         handles.keep(&digest, &blob(&scratch, 7), began);
-        assert!(handles.get(&digest).is_err(), "it may be the old file");
+        assert!(handles.get(&digest, Duration::ZERO).is_err(), "it may be the old file");
     }
 
     #[test]
@@ -132,7 +139,7 @@ mod tests {
         let (handles, scratch) = (Handles::default(), Scratch::new());
         for n in 0..2_000_u32 {
             let digest = Digest::sha256(&n.to_be_bytes());
-            let began = handles.get(&digest).unwrap_err();
+            let began = handles.get(&digest, Duration::ZERO).unwrap_err();
             handles.keep(&digest, &blob(&scratch, 1), began);
         }
         let kept: usize = handles.shards.iter().map(|shard| shard.lock().unwrap().open.len()).sum();

@@ -89,6 +89,14 @@ pub trait BlobStore: Debug + Send + Sync + 'static {
     /// [`BlobStoreError::Io`] when the disk fails.
     fn open(&self, digest: &Digest) -> Result<Option<OpenBlob>, BlobStoreError>;
 
+    /// The same without a handle that is still open, for who checks that the file is there and whole.
+    ///
+    /// # Errors
+    /// As [`BlobStore::open`].
+    fn open_afresh(&self, digest: &Digest) -> Result<Option<OpenBlob>, BlobStoreError> {
+        self.open(digest)
+    }
+
     /// Opens the tree over a blob ([`protocol::tree`]); `None` when there is no such blob, or it has one group alone and so
     /// no tree.
     ///
