@@ -103,7 +103,7 @@ pub fn explain(
         return Explanation { allowed: false, steps: told, account: None };
     };
     let (permission, on) = asked;
-    let is_in = tell_account(book, now, who, &mut tell);
+    let is_in = tell_account(book, now, who, listener, &mut tell);
     let allowed = is_in && rights::allows(book, who, permission, on);
     let project = on.project();
     let entry = project.as_ref().and_then(|name| book.project(name));
@@ -148,6 +148,7 @@ fn tell_account(
     book: &DirectorySnapshot,
     now: Timestamp,
     who: PrincipalKind,
+    listener: ExplanationAudience,
     tell: &mut impl FnMut(&'static str, String),
 ) -> bool {
     match who {
@@ -170,7 +171,14 @@ fn tell_account(
             let power = if user.is.administrator { ", and administers the system" } else { "" };
             tell("account", format!("{} {state}{power}", user.name));
             if let Some(outside) = &user.is.outside {
-                tell("source", source_state(book, now, user, outside));
+                // Anybody can own a project, and the login and state at a source need `user:read`.
+                let state = match listener {
+                    ExplanationAudience::OfProject => format!("a person of {}", book.source_label(outside.source)),
+                    ExplanationAudience::Oneself | ExplanationAudience::OfSystem => {
+                        source_state(book, now, user, outside)
+                    }
+                };
+                tell("source", state);
             }
             is_in
         }

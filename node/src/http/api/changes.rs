@@ -12,6 +12,7 @@ use ground::cost::Mutex;
 use super::ask::Ask;
 use super::error::MAX_BODY;
 use super::route::Matched;
+use crate::auth::PrincipalKind;
 use crate::http::body::{Receiving, Source};
 use crate::http::call::Call;
 use crate::http::error::Error;
@@ -31,6 +32,8 @@ const DAY: u64 = 24 * 60 * 60;
 #[derive(Debug)]
 pub(in crate::http) struct ChangeShares {
     pub(in crate::http) turns: WorkSlots,
+    /// Apart from those of people, so that a stolen robot can't keep its owner from deleting it.
+    pub(in crate::http) robot_turns: WorkSlots,
     pub(in crate::http) artifacts: WorkSlots,
     /// A day of monotonic time, and the counts of the parties that created something on it.
     created: Mutex<(u64, HashMap<Party, u32>)>,
@@ -38,7 +41,12 @@ pub(in crate::http) struct ChangeShares {
 
 impl ChangeShares {
     pub(in crate::http) fn new() -> Self {
-        Self { turns: WorkSlots::new(TURNS), artifacts: WorkSlots::new(ARTIFACTS), created: Mutex::default() }
+        Self {
+            turns: WorkSlots::new(TURNS),
+            robot_turns: WorkSlots::new(TURNS),
+            artifacts: WorkSlots::new(ARTIFACTS),
+            created: Mutex::default(),
+        }
     }
 
     /// Adds to what a party has created today, and returns the sum.
@@ -71,7 +79,8 @@ pub(super) async fn answer(call: &Call, matched: Matched, body: &mut Receiving) 
     if route.operation == "prefetch" || call.gate().is_administrator(&call.principal) {
         return run(call, matched, body).await;
     }
-    let _turn = shares.turns.take(party).await.map_err(busy)?;
+    let is_robot = matches!(call.principal.kind(), PrincipalKind::Robot(_));
+    let _turn = if is_robot { &shares.robot_turns } else { &shares.turns }.take(party).await.map_err(busy)?;
     // System robots provision whole companies, with rights that an administrator gave them.
     if !route.created || matches!(party, Party::Robot(_)) {
         return run(call, matched, body).await;

@@ -35,6 +35,30 @@ async fn a_change_waits_only_for_its_own_party_and_then_needs_its_right() {
 }
 
 #[tokio::test]
+async fn the_robots_of_a_person_do_not_hold_up_her_changes() {
+    let edge = Edge::start().await;
+    edge.person("eve").await;
+    assert_eq!(edge.by("eve", "POST", "/projects", &json!({ "project_name": "hers" })).await.status, 201);
+    let permissions =
+        json!([{ "kind": "project", "namespace": "hers", "access": [{ "resource": "repository", "action": "pull" }] }]);
+    let robot = json!({ "name": "ci", "level": "project", "duration": -1, "permissions": permissions });
+    let robot = edge.by("eve", "POST", "/robots", &robot).await.json();
+    let login = format!("{}:{}", robot["name"].as_str().unwrap(), robot["secret"].as_str().unwrap());
+    let login = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, login);
+    let head = format!(
+        "POST /api/v2.0/robots HTTP/1.1\r\nHost: x\r\nAuthorization: Basic {login}\r\nContent-Type: application/json\r\nContent-Length: 9\r\n\r\n"
+    );
+    let mut stalled = Vec::new();
+    for _ in 0..10 {
+        let mut stream = edge.connect().await;
+        tokio::io::AsyncWriteExt::write_all(&mut stream, head.as_bytes()).await.unwrap();
+        stalled.push(stream);
+    }
+    until("the robot holds its turns", || edge.app.changes.robot_turns.load() == (8, 2)).await;
+    assert_eq!(edge.by("eve", "DELETE", &format!("/robots/{}", robot["id"]), &json!(null)).await.status, 200);
+}
+
+#[tokio::test]
 async fn an_account_cannot_use_up_the_ids_of_a_site_in_a_day() {
     let edge = Edge::start().await;
     edge.person("eve").await;

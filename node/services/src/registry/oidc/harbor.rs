@@ -75,6 +75,9 @@ fn translate(name: &str, value: &Value, to: &mut OidcProviderReq) -> Result<bool
     Ok(true)
 }
 
+/// Any owner of a project can name groups of a provider, so half of the mesh's room for groups stays with administrators.
+const MAX_ONBOARDED: usize = 100_000;
+
 impl Registry {
     /// The group that stands for a provider's group, which a client of Harbor adds to a project by its name. As in Harbor,
     /// it is created if need be. Without a provider, the name is that of a local group.
@@ -93,6 +96,10 @@ impl Registry {
         let find_or_create = |draft: &mut DirectoryDraft<'_>| {
             if let Some(group) = draft.book.groups_mapped_to(group_key(source, &name)).next() {
                 return Ok(group.is.id);
+            }
+            if draft.book.groups().len() >= MAX_ONBOARDED {
+                let why = format!("this mesh has {MAX_ONBOARDED} groups: an administrator has to create further ones");
+                return Err(DirectoryError::Refused(why));
             }
             let longer = format!("{name}@{}", draft.book.source_state(source).unwrap_or_default().0);
             let free = if draft.book.group(&name).is_none() { &name } else { &longer };
