@@ -2,8 +2,9 @@
 
 use std::process::ExitCode;
 
-/// musl's own allocator has one lock for all threads, and glibc's took 8 % of a pull. mimalloc reads the page size at run time, which arm64 needs: its
+/// musl's own allocator has one lock for all threads. mimalloc reads the page size at run time, which arm64 needs: its
 /// kernels use 4, 16 or 64 KiB. `deploy/build` turns huge pages off, since they inflate resident memory.
+#[cfg(target_env = "musl")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -57,7 +57,7 @@ pub(crate) fn fill_page_cache(dir: &Path) -> io::Result<()> {
     let (Some(total), Some(available)) = (kib("MemTotal"), kib("MemAvailable")) else { return Ok(()) };
     let path = dir.join("page-cache");
     let file = File::options().read(true).write(true).create(true).truncate(false).open(&path)?;
-    file.set_len(available.saturating_sub(total / 20) * 1024)?;
+    file.set_len((available + total / 50) * 1024)?;
     fadvise(&file, 0, None, Advice::Sequential)?;
     io::copy(&mut BufReader::with_capacity(FILL, &file), &mut io::sink())?;
     Ok(())

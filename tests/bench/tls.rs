@@ -17,6 +17,9 @@ use crate::report::{Bar, Report, Unit};
 use crate::server::Contestant::{NginxBuffered, Portolan};
 use crate::server::{Ground, Server, Variant};
 
+/// A measurement moves the bytes of so many blobs.
+const TIMES: usize = 4;
+
 /// Measures the row if the plan wants it.
 pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
     if !plan.wants(Row::Tls) {
@@ -49,17 +52,23 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
 }
 
 fn load(server: &Server, plan: &Plan, blob: &Blob, protocol: &str, connections: usize) -> io::Result<Sample> {
+    // A fixed amount, in ranges: h2load overruns a time limit by seconds while bytes keep coming.
+    let requests = connections.max(TIMES);
+    let each = plan.large * TIMES / requests;
     weigh(server, || {
         let mut command = Command::new("h2load");
         command.args(["--npn-list", protocol, "--tls13-ciphers", "TLS_AES_128_GCM_SHA256"]);
-        command.args(["--clients", &connections.to_string(), "--duration", &plan.seconds.as_secs().to_string()]);
+        command.args(["--clients", &connections.to_string(), "--requests", &requests.to_string()]);
+        command.args(["--header", &format!("range: bytes=0-{}", each - 1)]);
         if let Some(bearer) = &server.bearer {
             command.args(["--header", &format!("authorization: {}", bearer.header()?)]);
         }
         let output = command.arg(format!("https://{}{}", server.addr, server.blob_target(&blob.digest))).output()?;
         let said = String::from_utf8_lossy(&output.stdout);
         let is_good = said.contains(&format!("Application protocol: {protocol}")) && said.contains(" 0 4xx, 0 5xx");
-        let bytes = data_bytes(&said).filter(|_| is_good).ok_or_else(|| io::Error::other(format!("h2load: {said}")))?;
+        let bytes = data_bytes(&said)
+            .filter(|bytes| is_good && *bytes == (each * requests) as u64)
+            .ok_or_else(|| io::Error::other(format!("h2load: {said}")))?;
         Ok(Tally { bytes, latencies: Vec::new() })
     })
 }

@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 
 use super::body::BLOCK;
 
-/// A shorter part is cheaper to copy: that takes two system calls, and this way four.
+/// A shorter part is cheaper to copy: that takes two system calls, and this way three.
 const SHORTEST: usize = 16 * 1024;
 
 /// Never read or written, so it takes no memory.
@@ -38,16 +38,13 @@ pub(super) struct CachedPart {
 }
 
 impl CachedPart {
-    /// The part, if it is worth sending this way and its first and last byte are in memory. The kernel reads and evicts
+    /// The part, if it is worth sending this way and its last byte is in memory; of a long one, its first too. The kernel reads and evicts
     /// runs of pages, so a hole between them is rare; it would hold up one thread for one read.
     pub(super) fn probe(file: &Arc<dyn File>, offset: u64, len: usize) -> Option<Self> {
         let is_cached = |at| matches!(file.read_cached_at(&mut [0], at), Ok(1));
         let is_possible = (SHORTEST..=BLOCK).contains(&len) && file.descriptor().is_some();
-        (is_possible && is_cached(offset) && is_cached(offset + len as u64 - 1)).then(|| Self {
-            file: Arc::clone(file),
-            offset,
-            len,
-        })
+        (is_possible && (len <= super::blocks::SMALL || is_cached(offset)) && is_cached(offset + len as u64 - 1))
+            .then(|| Self { file: Arc::clone(file), offset, len })
     }
 
     pub(super) const fn len(&self) -> usize {

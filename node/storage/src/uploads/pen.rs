@@ -1,4 +1,4 @@
-//! The blocking half of a writer: one pass over the bytes does hash, tree and file.
+//! The blocking half of a writer: each batch is hashed, added to the tree and written.
 //!
 //! A [`Pen`] runs on the blocking pool only, a batch at a time, and holds no thread in between. A crash loses what the
 //! last sidecar does not say.
@@ -22,8 +22,11 @@ const WRITEBACK: u64 = 8 << 20;
 /// Bytes of tree kept before they are written: of 16 MiB of content.
 const NODES: usize = 16 * 1024;
 
-/// Bytes read at a time when a file is read again.
+/// Bytes read or written at a time. They stay in the processor's cache meanwhile.
 const READ: usize = 256 * 1024;
+
+/// A batch from this length on is worth a thread.
+const LONG: usize = 1 << 20;
 
 /// A session open for writing.
 #[derive(Debug)]
@@ -165,9 +168,24 @@ impl Pen {
     }
 
     fn absorb(&mut self, bytes: &[u8]) -> Result<(), StagingError> {
-        self.data.write_all_at(bytes, self.offset).map_err(StagingError::disk)?;
-        self.hash.update(bytes);
-        self.tree.update(bytes, &mut self.nodes);
+        // The digest takes as long as all the rest, so a second thread computes that of a long batch.
+        let mut hash = self.hash.clone();
+        self.hash = std::thread::scope(|scope| {
+            let beside = move || {
+                hash.update(bytes);
+                hash
+            };
+            let beside = (bytes.len() >= LONG).then(|| std::thread::Builder::new().spawn_scoped(scope, beside).ok());
+            for (piece, at) in bytes.chunks(READ).zip((self.offset..).step_by(READ)) {
+                self.data.write_all_at(piece, at).map_err(StagingError::disk)?;
+                self.tree.update(piece, &mut self.nodes);
+            }
+            Ok::<_, StagingError>(beside.flatten().and_then(|thread| thread.join().ok()).unwrap_or_else(|| {
+                let mut hash = self.hash.clone();
+                hash.update(bytes);
+                hash
+            }))
+        })?;
         self.offset += bytes.len() as u64;
         if self.nodes.len() >= NODES {
             self.write_nodes()?;

@@ -24,10 +24,15 @@ use super::{StagedBlob, StagingError};
 /// Bytes handed over at a time: whole groups of the tree, so that they are hashed where they lie.
 const BATCH: usize = 256 * 1024;
 
-/// The same for a few fast uploads. The pool idles during each hand-over, which a lone upload feels.
+/// The same when more than [`CROWD`] sessions are open: memory counts then, and the pool is busy anyway.
+const SHORT_BATCH: usize = BATCH / 2;
+const CROWD: u64 = 16;
+
+/// The same for a few uploads that come faster than they are written. The pool idles during each hand-over, which a lone
+/// upload feels.
 const LONG_BATCH: usize = 2 << 20;
 pub(super) const LONG_WRITERS: usize = 2;
-/// An upload is fast when it has had to wait for the pool so often.
+/// They have had to wait for the pool so often.
 const FAST_AFTER: u32 = 32;
 
 type Batch = Vec<u8>;
@@ -42,6 +47,8 @@ pub struct Writer {
     desk: Desk,
     batch: Batch,
     spare: Batch,
+    /// The length of its batches while it has no long ones.
+    full: usize,
     /// How often a batch was full before the last one was written; `None` where checkpoints need short batches.
     waits: Option<u32>,
     long_batches: Option<OwnedSemaphorePermit>,
@@ -72,6 +79,7 @@ impl Desk {
 impl Writer {
     pub(super) fn new(claim: Claim, record: Arc<Record>) -> Self {
         Self {
+            full: if claim.home.count() > CROWD { SHORT_BATCH } else { BATCH },
             home: Arc::clone(&claim.home),
             turn: claim.turn(),
             info: record.info.clone(),
@@ -166,8 +174,12 @@ impl Writer {
             return Err(StagingError::TooLarge { limit });
         }
         while !bytes.is_empty() {
-            let full = if self.long_batches.is_some() { LONG_BATCH } else { BATCH };
+            let full = if self.long_batches.is_some() { LONG_BATCH } else { self.full };
             let take = bytes.len().min(full - self.batch.len());
+            if self.batch.len() + take > protocol::tree::GROUP {
+                // Growing by steps would copy it, and leave holes in the heap.
+                self.batch.reserve_exact(full - self.batch.len());
+            }
             self.batch.extend_from_slice(&bytes.split_to(take));
             self.info.offset += take as u64;
             if self.batch.len() == full {
