@@ -93,7 +93,7 @@ async fn past() -> Past {
     let (mut promised, mut sessions) = (Vec::new(), Vec::new());
     // In chunks over a group; in one request after a POST; begun and left.
     for (n, (cuts, committed)) in
-        [(&[9_000, 70_000][..], true), (&[][..], true), (&[5_000][..], false)].iter().enumerate()
+        [(&[9_000, 40_000, 70_000][..], true), (&[][..], true), (&[5_000][..], false)].iter().enumerate()
     {
         let bytes = content(80_000 - n * 30_000);
         let id = node.uploads.begin(begin(Algorithm::Sha256)).await.unwrap().id;

@@ -1,5 +1,6 @@
 //! What the ten hot requests cost, in units that do not depend on the machine. A request that costs more than is noted here
-//! fails. Lower a figure when you can; raise one only with the reason in the commit.
+//! fails. Lower a figure when you can; raise one only with the reason in the commit. Bytes allocated have 200 to spare,
+//! because compilers differ in the size of a future.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use crate::world::stepped::Stepped;
 const UNITS: [&str; 5] = ["allocations", "bytes allocated", "locks", "store reads", "bytes copied from files"];
 
 /// The size of the future of a request, which is copied several times before it runs.
-const FUTURE_BYTES: usize = 99_999;
+const FUTURE_BYTES: usize = 4096;
 
 /// Who asks.
 #[derive(Clone, Copy)]
@@ -36,23 +37,23 @@ enum By {
 type HotRequest = (&'static str, By, &'static str, &'static str, u16, [u64; 5]);
 
 const HOT: [HotRequest; 10] = [
-    ("challenge", By::Nobody, "GET", "/v2/", 401, [0, 0, 0, 0, 0]),
+    ("challenge", By::Nobody, "GET", "/v2/", 401, [35, 4100, 0, 0, 0]),
     (
         "token",
         By::Password,
         "GET",
         "/service/token?service=portolan&scope=repository:open/app:pull",
         200,
-        [0, 0, 0, 0, 0],
+        [87, 10100, 15, 0, 0],
     ),
-    ("head of a manifest", By::Token, "HEAD", "/v2/open/app/manifests/1", 200, [0, 0, 0, 0, 0]),
-    ("manifest by tag", By::Token, "GET", "/v2/open/app/manifests/1", 200, [0, 0, 0, 0, 0]),
-    ("manifest by digest", By::Token, "GET", "/v2/open/app/manifests/MANIFEST", 200, [0, 0, 0, 0, 0]),
-    ("manifest for nobody", By::Nobody, "GET", "/v2/open/app/manifests/1", 200, [0, 0, 0, 0, 0]),
-    ("head of a blob", By::Token, "HEAD", "/v2/open/app/blobs/SMALL", 200, [0, 0, 0, 0, 0]),
-    ("configuration", By::Token, "GET", "/v2/open/app/blobs/CONFIG", 200, [0, 0, 0, 0, 0]),
-    ("blob of 64 KiB", By::Token, "GET", "/v2/open/app/blobs/SMALL", 200, [0, 0, 0, 0, 0]),
-    ("blob of 2 MiB", By::Token, "GET", "/v2/open/app/blobs/LARGE", 200, [0, 0, 0, 0, 0]),
+    ("head of a manifest", By::Token, "HEAD", "/v2/open/app/manifests/1", 200, [31, 2800, 9, 0, 0]),
+    ("manifest by tag", By::Token, "GET", "/v2/open/app/manifests/1", 200, [31, 2800, 11, 0, 0]),
+    ("manifest by digest", By::Token, "GET", "/v2/open/app/manifests/MANIFEST", 200, [29, 2700, 11, 0, 0]),
+    ("manifest for nobody", By::Nobody, "GET", "/v2/open/app/manifests/1", 200, [32, 2600, 9, 0, 0]),
+    ("head of a blob", By::Token, "HEAD", "/v2/open/app/blobs/SMALL", 200, [29, 6100, 11, 0, 0]),
+    ("configuration", By::Token, "GET", "/v2/open/app/blobs/CONFIG", 200, [26, 2500, 12, 0, 1000]),
+    ("blob of 64 KiB", By::Token, "GET", "/v2/open/app/blobs/SMALL", 200, [26, 2600, 11, 0, 1]),
+    ("blob of 2 MiB", By::Token, "GET", "/v2/open/app/blobs/LARGE", 200, [29, 2800, 15, 0, 8]),
 ];
 
 /// Answers a request of a plain connection on this thread, body included. A hot request must not wait for anything.

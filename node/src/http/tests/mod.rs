@@ -159,7 +159,7 @@ impl Edge {
         let meta = Arc::new(open_meta(&dir, &health));
         let blobs: Arc<dyn BlobStore> = if has_files {
             let fs = Arc::new(RealDisk);
-            Arc::new(FileBlobs::open(fs, dir.root(), Arc::clone(&clock), scope.clone(), health.clone()).unwrap())
+            Arc::new(FileBlobs::open(fs, dir.root(), Arc::clone(&time), scope.clone(), health.clone()).unwrap())
         } else {
             Arc::new(MemoryBlobs::new(Arc::clone(&clock)))
         };

@@ -174,7 +174,9 @@ impl Writer {
             return Err(StagingError::TooLarge { limit });
         }
         while !bytes.is_empty() {
-            let full = if self.long_batches.is_some() { LONG_BATCH } else { self.full };
+            // Long batches end at multiples of their length, as checkpoints do.
+            let begins = (self.info.offset - self.batch.len() as u64) % LONG_BATCH as u64;
+            let full = if self.long_batches.is_some() { LONG_BATCH - begins as usize } else { self.full };
             let take = bytes.len().min(full - self.batch.len());
             if self.batch.len() + take > protocol::tree::GROUP {
                 // Growing by steps would copy it, and leave holes in the heap.
