@@ -19,7 +19,9 @@ pub enum Party {
     User(u32),
     /// A program's account, by id.
     Robot(u32),
-    /// All robots of a project.
+    /// The robots and webhooks of all projects that a person owns. A stolen one must not use up her own share.
+    RobotsOf(u32),
+    /// All robots of an administrator's project.
     Project(protocol::record::ScopeId),
     /// The machine's own operator.
     Operator,

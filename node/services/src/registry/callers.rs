@@ -19,7 +19,7 @@ use crate::policy::{
 
 fn party_of_project(book: &DirectorySnapshot, project: &ProjectEntry) -> Party {
     let owner = book.owner_of(project).filter(|owner| !owner.is.administrator);
-    owner.map_or(Party::Project(project.scope), |owner| Party::User(owner.is.id))
+    owner.map_or(Party::Project(project.scope), |owner| Party::RobotsOf(owner.is.id))
 }
 
 impl Registry {
@@ -59,8 +59,8 @@ impl Registry {
         Some(place)
     }
 
-    /// The share of costly work that a robot uses. Anybody can create a project with robots, so these use the share of its
-    /// owner. In an administrator's project they have one share together.
+    /// The share of costly work that a robot uses. Anybody can create a project with robots, so those of one owner have one
+    /// share. In an administrator's project they have one share together.
     fn party_of_robot(&self, id: u32) -> Party {
         self.directory.read(|book| {
             let project = book.robot_by_id(id).and_then(|robot| book.project_of(robot.scope.as_ref()?));

@@ -47,6 +47,10 @@ pub struct ProjectDetails {
     pub is_gated: bool,
     /// Whether it has retention rules or a schedule for them.
     pub has_retention: bool,
+    /// Whether the one who asks sees all of its repositories, and not only those of a grant.
+    pub is_seen_whole: bool,
+    /// Whether the one who asks has logged in. Nobody else learns the names of sites.
+    pub is_for_account: bool,
 }
 
 /// Checks the permit again before writing: rights may have changed while the client sent the body.
@@ -190,6 +194,8 @@ impl Registry {
                 .into_iter()
                 .filter_map(|id| Some((id, book.upstreams().get(id)?.name.clone())))
                 .collect(),
+            is_seen_whole: sight.sees_whole(book, project),
+            is_for_account: sight.holder() != PrincipalKind::Anonymous,
             has_retention: super::retention::has_policy(book, project),
             is_gated: project.proxied.is_some() && super::security::enforces_gates(book, project),
             mirror_of: ProxySettings::upstreams_of(&project.settings)

@@ -12,7 +12,6 @@ use ground::cost::Mutex;
 use super::ask::Ask;
 use super::error::MAX_BODY;
 use super::route::Matched;
-use crate::auth::PrincipalKind;
 use crate::http::body::{Receiving, Source};
 use crate::http::call::Call;
 use crate::http::error::Error;
@@ -32,8 +31,6 @@ const DAY: u64 = 24 * 60 * 60;
 #[derive(Debug)]
 pub(in crate::http) struct ChangeShares {
     pub(in crate::http) turns: WorkSlots,
-    /// Apart from those of people, so that a stolen robot can't keep its owner from deleting it.
-    pub(in crate::http) robot_turns: WorkSlots,
     pub(in crate::http) artifacts: WorkSlots,
     /// A day of monotonic time, and the counts of the parties that created something on it.
     created: Mutex<(u64, HashMap<Party, u32>)>,
@@ -41,12 +38,7 @@ pub(in crate::http) struct ChangeShares {
 
 impl ChangeShares {
     pub(in crate::http) fn new() -> Self {
-        Self {
-            turns: WorkSlots::new(TURNS),
-            robot_turns: WorkSlots::new(TURNS),
-            artifacts: WorkSlots::new(ARTIFACTS),
-            created: Mutex::default(),
-        }
+        Self { turns: WorkSlots::new(TURNS), artifacts: WorkSlots::new(ARTIFACTS), created: Mutex::default() }
     }
 
     /// Adds to what a party has created today, and returns the sum.
@@ -67,20 +59,13 @@ impl ChangeShares {
 pub(super) async fn answer(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
     let (route, shares, party) = (matched.route, &call.app.changes, surveys::party(call));
     if matches!(route.tag, "artifact" | "scan") {
-        let bytes = body.collect_short(MAX_BODY, "a request").await?;
-        let (turn, own) = (shares.artifacts.take(party).await.map_err(busy)?, call.clone());
-        let work = move || async move {
-            let _turn = turn;
-            run(&own, matched, &mut Receiving::new(Source::Memory(bytes), own.app.parts.settings.idle)).await
-        };
-        return call.app.parts.scope.drive("change of an artifact", work).await.map_err(Error::internal)?;
+        return run_on_own_thread(call, matched, body).await;
     }
     // A prefetch takes minutes, and has turns of its own.
     if route.operation == "prefetch" || call.gate().is_administrator(&call.principal) {
         return run(call, matched, body).await;
     }
-    let is_robot = matches!(call.principal.kind(), PrincipalKind::Robot(_));
-    let _turn = if is_robot { &shares.robot_turns } else { &shares.turns }.take(party).await.map_err(busy)?;
+    let _turn = shares.turns.take(party).await.map_err(busy)?;
     // System robots provision whole companies, with rights that an administrator gave them.
     if !route.created || matches!(party, Party::Robot(_)) {
         return run(call, matched, body).await;
@@ -91,6 +76,9 @@ pub(super) async fn answer(call: &Call, matched: Matched, body: &mut Receiving) 
         let why =
             format!("you have created {CREATED_A_DAY} objects today: try again tomorrow, or ask an administrator");
         Err(Error::too_many(3600, why))
+    } else if route.operation == "createUser" {
+        // Anybody may register, and a new name is compared with all others.
+        run_on_own_thread(call, matched, body).await
     } else {
         run(call, matched, body).await
     };
@@ -98,6 +86,16 @@ pub(super) async fn answer(call: &Call, matched: Matched, body: &mut Receiving) 
         count(-1);
     }
     answered
+}
+
+async fn run_on_own_thread(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
+    let bytes = body.collect_short(MAX_BODY, "a request").await?;
+    let (turn, own) = (call.app.changes.artifacts.take(surveys::party(call)).await.map_err(busy)?, call.clone());
+    let work = move || async move {
+        let _turn = turn;
+        run(&own, matched, &mut Receiving::new(Source::Memory(bytes), own.app.parts.settings.idle)).await
+    };
+    call.app.parts.scope.drive("costly change", work).await.map_err(Error::internal)?
 }
 
 /// The permit is obtained again, since rights may have changed during the wait.

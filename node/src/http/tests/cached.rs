@@ -235,3 +235,19 @@ async fn no_failure_tells_a_client_the_host_of_an_upstream() {
         assert!((text.contains("upstream") || text.contains("last known")) && !text.contains("127.0.0.1"), "{text}");
     }
 }
+
+#[tokio::test]
+async fn who_sees_a_part_of_a_proxy_project_does_not_read_the_names_in_its_patterns() {
+    let edge = Edge::start().await;
+    edge.enrol("eve").await;
+    let upstream = json!({ "name": "far", "type": "docker-registry", "url": format!("http://{}", edge.address) });
+    let upstream = super::asking::number(&edge.order("POST", "/registries", upstream).await);
+    let project = json!({ "project_name": "part", "registry_id": upstream, "metadata": { "proxy_cache_deny_pattern": "vault/**" } });
+    assert_eq!(edge.order("POST", "/projects", project).await.status, 201);
+    let grant = json!({ "role_id": 3, "repository": "web/**", "entity_type": "u", "entity_name": "eve" });
+    assert_eq!(edge.order("POST", "/mesh/projects/part/grants", grant).await.status, 201);
+    for (who, is_shown) in [(super::basic(), true), (super::asking::basic_of("eve", super::asking::PILOT), false)] {
+        let answer = edge.ask(&who, "GET", "/projects/part", json!(null)).await;
+        assert_eq!((answer.status, String::from_utf8_lossy(&answer.body).contains("vault")), (200, is_shown));
+    }
+}

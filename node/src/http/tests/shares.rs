@@ -54,7 +54,7 @@ async fn the_robots_of_a_person_do_not_hold_up_her_changes() {
         tokio::io::AsyncWriteExt::write_all(&mut stream, head.as_bytes()).await.unwrap();
         stalled.push(stream);
     }
-    until("the robot holds its turns", || edge.app.changes.robot_turns.load() == (8, 2)).await;
+    until("the robot holds its turns", || edge.app.changes.turns.load() == (8, 2)).await;
     assert_eq!(edge.by("eve", "DELETE", &format!("/robots/{}", robot["id"]), &json!(null)).await.status, 200);
 }
 
@@ -79,14 +79,15 @@ async fn an_account_cannot_use_up_the_ids_of_a_site_in_a_day() {
 async fn the_patterns_of_a_project_have_a_budget_together() {
     use serde_json::{Value, json};
     let edge = Edge::start().await;
-    let project = edge.admin("GET", "/api/v2.0/projects/open", "", b"").await.json()["project_id"].clone();
+    edge.open_project("shop").await;
+    let project = edge.order("GET", "/projects/shop", Value::Null).await.json()["project_id"].clone();
     let (stars, braces) = (format!("*{}*", "a".repeat(250)), format!("{{a,b}}{{c,d}}{}", "x".repeat(200)));
     let kinds: [(&str, Value); 4] = [
-        ("/projects/open/immutable-rules", json!({ "tags": [braces] })),
-        ("/projects/open/retention-rules", json!({ "tags": [braces] })),
+        ("/projects/shop/immutable-rules", json!({ "tags": [braces] })),
+        ("/projects/shop/retention-rules", json!({ "tags": [braces] })),
         ("/mesh/gates", json!({ "scope": "p", "project_id": project, "severity": "high", "repositories": [stars] })),
         (
-            "/mesh/projects/open/exceptions",
+            "/mesh/projects/shop/exceptions",
             json!({ "cve": "CVE-1", "repository": stars, "reason": "r", "until": "30d" }),
         ),
     ];

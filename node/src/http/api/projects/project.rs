@@ -283,7 +283,14 @@ fn allowlist(project: &ProjectEntry) -> CveAllowlist {
 
 fn shown_metadata(project: &ProjectEntry, about: &ProjectDetails) -> ProjectMetadata {
     let mut all = metadata::all(&project.settings);
-    let mut take = |name| all.remove(name);
+    // These name repositories and tags.
+    let of_content =
+        ["proxy_cache_filter_pattern", "proxy_cache_deny_pattern", "proxy_cache_pins", "proxy_cache_immutable_tags"];
+    let of_sites = [metadata::TAG_HOME, metadata::RETENTION_WITHOUT_SITES];
+    let is_hidden = |name| {
+        (!about.is_seen_whole && of_content.contains(&name)) || (!about.is_for_account && of_sites.contains(&name))
+    };
+    let mut take = |name| all.remove(name).filter(|_| !is_hidden(name));
     ProjectMetadata {
         public: take("public"),
         enable_content_trust: take("enable_content_trust"),
