@@ -65,6 +65,7 @@ pub mod search;
 pub mod security;
 mod shelf;
 mod statistics;
+mod summaries;
 mod tags;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -40,6 +40,12 @@ pub(super) fn platforms_of(index: &[u8]) -> Vec<(Digest, Option<String>)> {
     children.into_iter().map(|child| (child.digest, child.platform.map(name))).collect()
 }
 
+/// Whoever may read a scan reads why it failed.
+fn unread(error: ManifestError) -> ScanFailure {
+    tracing::warn!(%error, "a manifest can't be read for a scan");
+    failure(error.summary())
+}
+
 impl Registry {
     /// A manifest from wherever it is. `None`: there is none.
     pub(super) async fn manifest_for_scan(
@@ -47,12 +53,12 @@ impl Registry {
         repository: &RepositoryName,
         reference: &Reference,
     ) -> Result<Option<(StoredManifest, Manifest)>, ScanFailure> {
-        let mut found = Box::pin(self.pushed_manifest(repository, reference)).await.map_err(failure)?;
+        let mut found = Box::pin(self.pushed_manifest(repository, reference)).await.map_err(unread)?;
         if let Some(place) = self.mirror.place(repository).filter(|_| found.is_none()) {
             found = match Box::pin(self.mirror.manifest(&place, reference, false)).await.map(|served| served.found) {
                 Ok(MirroredManifest::Here(stored)) => Some(stored),
                 Ok(MirroredManifest::Described { .. }) | Err(MirrorError::Absent(_)) => None,
-                Err(error) => return Err(failure(error)),
+                Err(error) => return Err(unread(error.into())),
             };
         }
         let Some(stored) = found else { return Ok(None) };
@@ -69,7 +75,8 @@ impl Registry {
         blob: &Descriptor,
     ) -> Result<OpenBlob, ScanFailure> {
         let open = Box::pin(self.whole_blob(repository, &blob.digest)).await;
-        match open.map_err(|error| failure(format!("the blob {} can't be read: {error}", blob.digest)))? {
+        let open = open.inspect_err(|error| tracing::warn!(%repository, %error, "a blob can't be read for a scan"));
+        match open.map_err(|error| failure(format!("the blob {} can't be read: {}", blob.digest, error.summary())))? {
             // The bounds were checked against the size in the manifest.
             open if open.size == blob.size => Ok(open),
             _ => Err(failure(format!("the blob {} has another size than its manifest says", blob.digest))),

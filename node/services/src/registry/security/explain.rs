@@ -34,7 +34,7 @@ impl Registry {
             Ok(found) => found,
             Err(ManifestError::Fault(fault)) => return Err(fault),
             Err(other) => {
-                step("gates", format!("not checked: {other}"));
+                step("gates", format!("not checked: {}", other.summary()));
                 return Ok(());
             }
         };

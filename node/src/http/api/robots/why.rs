@@ -82,6 +82,12 @@ impl Place {
     }
 }
 
+/// The project that the parameter `image` is about, for the check of a forwarding site. `None`: the handler refuses it.
+pub(in crate::http::api) fn project_in(image: &str) -> Option<crate::policy::ProjectKey> {
+    let project = Place::read(image).ok()?.on().project()?;
+    Some(crate::policy::ProjectKey::Name(project.to_string()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,0 +1,59 @@
+//! Why content did not come, in words for anybody who may pull it. The full errors name hosts, sites and files, which need
+//! further rights, so they go to the log. No state.
+
+use super::{BlobError, ManifestError};
+use crate::fetch::FetchError;
+
+fn of_fetch(error: &FetchError) -> String {
+    match error {
+        FetchError::Absent | FetchError::Forbidden(_) => error.to_string(),
+        FetchError::Unreachable(_) | FetchError::Wrong(_) => {
+            "the content is not stored here and can't be fetched at the moment".into()
+        }
+        FetchError::Unkept(_) => "the content can't be stored here".into(),
+    }
+}
+
+const OWN_FAULT: &str = "this site can't read it: see its log";
+
+impl BlobError {
+    pub(super) fn summary(&self) -> String {
+        match self {
+            Self::Fetch(error) | Self::SiteAway(error) => of_fetch(error),
+            Self::Mirror(error) => error.summary(),
+            Self::Fault(_) => OWN_FAULT.into(),
+            Self::Unknown | Self::Damaged | Self::Pinned { .. } | Self::Refused(_) => self.to_string(),
+        }
+    }
+}
+
+impl ManifestError {
+    /// For an error of a read.
+    pub(super) fn summary(&self) -> String {
+        if let Self::Fetch(error) = self {
+            of_fetch(error)
+        } else if let Self::Mirror(error) = self {
+            error.summary()
+        } else if let Self::Fault(_) = self {
+            OWN_FAULT.into()
+        } else {
+            self.to_string()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::mirror::MirrorError;
+    use super::*;
+
+    #[test]
+    fn no_site_host_or_path_is_named() {
+        let fetches = || [FetchError::Unreachable, FetchError::Wrong, FetchError::Unkept].map(|of| of("SECRET".into()));
+        let mirror = || MirrorError::Here("SECRET".into());
+        let blobs = fetches().into_iter().map(BlobError::Fetch).chain(fetches().map(BlobError::SiteAway));
+        let mut said: Vec<_> = blobs.chain([mirror().into()]).map(|error| error.summary()).collect();
+        said.extend(fetches().into_iter().map(ManifestError::Fetch).chain([mirror().into()]).map(|it| it.summary()));
+        assert!(said.iter().all(|text| !text.contains("SECRET")), "{said:?}");
+    }
+}
