@@ -49,7 +49,7 @@ fn what_anybody_can_repeat_is_counted_in_the_audit_log() {
 #[test]
 fn the_audit_log_has_the_exact_number_of_an_accounts_pulls_after_a_stop() {
     let mut node = TestNode::plain();
-    push::image(&node.admin(), "library/app", "1", "app");
+    let image = push::image(&node.admin(), "library/app", "1", "app");
     let admin = node.admin();
     (0..200).for_each(|_| drop(admin.get("/v2/library/app/manifests/1").expect(200)));
     node.stop();
@@ -58,6 +58,9 @@ fn the_audit_log_has_the_exact_number_of_an_accounts_pulls_after_a_stop() {
     let counts: Vec<u64> =
         entries.as_array().unwrap().iter().map(|entry| entry["count"].as_u64().unwrap_or(1)).collect();
     assert!(counts.len() <= 4 && counts.iter().sum::<u64>() == 200, "{entries}");
+    for entry in entries.as_array().unwrap() {
+        assert!(entry["digest"] == image.digest && entry["since"].is_string() == entry["count"].is_u64(), "{entry}");
+    }
     let listed = node.cli(&["audit", "list"]).expect_success().stdout();
     assert!(listed.contains(&format!("pull artifact, {} times", counts.iter().max().unwrap())), "{listed}");
 }

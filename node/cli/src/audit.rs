@@ -26,6 +26,8 @@ const PAGE: usize = 100;
 #[derive(Debug, Subcommand)]
 pub(super) enum Audit {
     /// List audit entries, newest first.
+    ///
+    /// Repeats of a pull are one entry, which is written up to a minute later and has the time of the last of them.
     List(List),
     /// Check the audit log against its hash chain. Also works while the node is stopped. Exits with 8 if the log was
     /// changed.
@@ -179,7 +181,10 @@ fn rows(acts: &[Received<AuditLogExt>]) -> String {
         let ended = if act.operation_result { "done" } else { "refused" };
         let times = act.count.filter(|count| *count > 1).map(|count| format!(", {count} times")).unwrap_or_default();
         let what = format!("{} {}{times}", act.operation, act.resource_type);
-        vec![act.op_time.to_string(), act.username.clone(), what, act.resource.clone(), ended.to_owned()]
+        let digest = act.digest.as_ref().filter(|digest| !act.resource.ends_with(*digest));
+        let short = digest.and_then(|digest| digest.get(.."sha256:".len() + 12));
+        let name = short.map_or_else(|| act.resource.clone(), |short| format!("{} ({short})", act.resource));
+        vec![act.op_time.to_string(), act.username.clone(), what, name, ended.to_owned()]
     };
     table(&["TIME", "BY", "WHAT", "NAME", "ENDED"], &acts.iter().map(row).collect::<Vec<_>>())
 }

@@ -58,6 +58,12 @@ pub struct AuditLogExt {
     /// How many repeats the entry sums up; `op_time` is that of the last. Absent for a single event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u64>,
+    /// The time of the first of those repeats, for pulls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<Time>,
+    /// The manifest that was pulled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
 }
 
 /// A type of audit event.

@@ -88,8 +88,11 @@ fn new(entry: &AuditEntry) -> AuditLogExt {
     let may_repeat =
         told.operation == Operation::Pull || told.outcome != AuditOutcome::Done || told.operation == Operation::Login;
     let count = told.after.as_ref().filter(|_| may_repeat).and_then(|after| after.get("count")?.as_u64());
+    let of_pull = |key| told.after.as_ref().filter(|_| told.operation == Operation::Pull)?.get(key);
     AuditLogExt {
         count,
+        since: of_pull("since").and_then(|time| serde_json::from_value(time.clone()).ok()),
+        digest: of_pull("digest").and_then(|digest| Some(digest.as_str()?.to_owned())),
         id: i64::try_from(entry.seq).unwrap_or(i64::MAX),
         username: act.actor.as_ref().to_owned(),
         resource: told.resource.clone(),
