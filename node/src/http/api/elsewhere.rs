@@ -272,11 +272,7 @@ impl Partial<'_> {
         // The id of a retention policy is that of its project.
         named.extend(matched.param("retention_id").map(|id| ProjectKey::Id(id.parse().unwrap_or_default())));
         for param in matched.route.params {
-            named.extend(query.one(param.name)?.and_then(|text| match param.names {
-                // This route takes a bare word for a project, and not for an image of `library`.
-                Names::Image if matched.route.path == "/mesh/why" => super::robots::why::project_in(text),
-                Names::Image | Names::Nothing | Names::Project | Names::Account => self.named(param, text),
-            }));
+            named.extend(query.one(param.name)?.and_then(|text| self.named(param, text)));
         }
         if !named.iter().all(self.covers) {
             return Err(error::not_found("project"));

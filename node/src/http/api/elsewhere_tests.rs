@@ -144,13 +144,6 @@ fn an_input_means_the_same_at_every_route() {
 }
 
 #[test]
-fn a_bare_word_is_checked_as_the_project_that_why_takes_it_for() {
-    let route = table::all().iter().find(|route| route.path == "/mesh/why").unwrap();
-    let of = |name| answered(route, &format!("{PREFIX}/mesh/why"), &format!("action=pull&image={name}"), &Value::Null);
-    assert_eq!([OURS.0, OTHER.0].map(of), [200, 404]);
-}
-
-#[test]
 fn an_image_of_one_part_is_in_the_project_that_such_images_have() {
     for (image, project) in
         [("shop/till:v1", "shop"), ("shop/a/b", "shop"), ("shop:v1", "library"), ("shop", "library")]

@@ -82,15 +82,6 @@ impl Place {
     }
 }
 
-/// The project that the parameter `image` is about, for the check of a forwarding site. `None`: the handler refuses it.
-pub(in crate::http::api) fn project_in(image: &str) -> Option<crate::policy::ProjectKey> {
-    let project = match Place::read(image).ok()? {
-        Place::Project(name) => name,
-        Place::Repository(name) => name.project(),
-    };
-    Some(crate::policy::ProjectKey::Name(project.to_string()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
