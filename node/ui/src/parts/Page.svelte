@@ -43,6 +43,8 @@
     flex: 1 1 20rem;
     display: grid;
     gap: 0.2rem;
+    min-width: 0;
+    overflow-wrap: anywhere;
   }
   nav {
     overflow-wrap: anywhere;
