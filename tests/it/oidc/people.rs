@@ -161,8 +161,6 @@ fn a_log_in_survives_new_keys_and_wrong_clocks_but_no_wrong_token_or_certificate
     provider.set("away", json!(true));
     put(&admin, &path, &json!({ "certificates": fs::read_to_string(provider.root()).unwrap(), "refresh": "1s" }))
         .expect(200);
-    assert!(refusal(&node, &provider, 503).contains("secret"), "other certificates end the stored secret");
-    put(&admin, &path, &json!({ "client_secret": CLIENT_SECRET })).expect(200);
     assert!(refusal(&node, &provider, 503).contains("can't be used now"));
     wait::until("a refresh that fails", SOON, || node.log().contains("a person was not confirmed").then_some(()));
     assert!(pulls(&node, "ada", &key));

@@ -84,11 +84,11 @@ impl Authenticator {
     /// The purpose under which the passwords of search accounts are sealed.
     pub const SEARCH_PASSWORD: &str = "ldap-search-password";
 
-    /// Where a search password may be sent. It does not open for other servers, weaker encryption or other certificates.
+    /// Where a search password may be sent. It does not open for other servers, or for weaker encryption.
     #[must_use]
     pub fn search_password_binding(directory: &LdapDirectory) -> String {
-        let LdapDirectory { servers, referral_servers, plain, insecure, bind_dn, certificates, .. } = directory;
-        serde_json::json!([servers, referral_servers, plain, insecure, bind_dn]).to_string() + certificates
+        let LdapDirectory { servers, referral_servers, plain, insecure, bind_dn, .. } = directory;
+        serde_json::json!([servers, referral_servers, plain, insecure, bind_dn]).to_string()
     }
 
     /// Where a search password is kept. Governed kinds name their secrets in this way.

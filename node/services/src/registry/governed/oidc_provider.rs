@@ -232,7 +232,6 @@ impl Registry {
 fn destination(provider: &OidcProvider) -> String {
     let check = if provider.insecure { " unverified" } else { "" };
     format!("send to {} as {}{check}", provider.issuer.trim_end_matches('/'), provider.client_id)
-        + &provider.certificates
 }
 
 fn check(provider: &OidcProvider) -> Result<(), DirectoryError> {
