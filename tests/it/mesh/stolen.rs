@@ -199,8 +199,9 @@ fn a_home_undoes_the_tags_that_it_signed_for_a_thief() {
     desk.run(&first, "portolan project set library tag_home=plant");
     let ci = robot(&first, &shop, "library");
     for node in [&home, &shop] {
-        let project = || node.web().get("/api/v2.0/projects/library").json();
+        let project = || ci(node).get("/api/v2.0/projects/library").json();
         wait::until("the home", SOON, || (project()["metadata"]["tag_home"] == "plant").then_some(()));
+        assert!(!node.web().get("/api/v2.0/projects/library").expect(200).text().contains("plant"), "a stranger");
     }
     let good = push::image(&ci(&first), "library/app", "1", "good");
     let [.., evil] = ["new", "mended", "1"].map(|tag| push::image(&ci(&shop), "library/app", tag, tag));
