@@ -203,7 +203,7 @@ impl Audit {
                 let times = times(since.as_deref(), until.as_deref())?;
                 let (fs, dir) = (Arc::clone(&session.host.file_system), directory(session)?);
                 let terminal = &mut session.terminal;
-                export(&*fs, &dir, times, |line| terminal.text(line).map_err(Stop::Output)).map_err(Failure::from)?;
+                export(&*fs, &dir, times, |line| terminal.exact(line).map_err(Stop::Output)).map_err(Failure::from)?;
                 Ok(Exit::Ok)
             }
         }

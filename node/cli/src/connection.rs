@@ -79,6 +79,11 @@ impl Connection {
         Ok(Self { authorization, ..self })
     }
 
+    /// Whether `--site` names the site that answers.
+    pub(super) const fn is_for_another_site(&self) -> bool {
+        self.site.is_some()
+    }
+
     /// The same, for another site to answer.
     pub(super) fn at(self, site: Option<&str>) -> Self {
         Self { site: site.map(str::to_owned), ..self }
@@ -278,9 +283,6 @@ impl Connection {
         if !body.is_empty() {
             request = request.header(CONTENT_TYPE, "application/json");
         }
-        if let Some(site) = &self.site {
-            request = request.header("portolan-site", site);
-        }
         let answer = self.run(self.exchange(request, body, within))?;
         Ok(Answer { status: answer.status(), body: answer.into_body() })
     }
@@ -300,6 +302,12 @@ impl Connection {
         body: Bytes,
         within: Duration,
     ) -> Result<Response<Bytes>, Failure> {
+        if let Some(site) = &self.site {
+            if !request.uri_ref().is_some_and(|uri| uri.path().starts_with("/api/")) {
+                return Err(not_forwarded());
+            }
+            request = request.header("portolan-site", site);
+        }
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
@@ -319,6 +327,9 @@ impl Connection {
         body: mpsc::Receiver<Bytes>,
         answer: Option<mpsc::Sender<Bytes>>,
     ) -> Result<Bytes, Failure> {
+        if self.is_for_another_site() {
+            return Err(not_forwarded());
+        }
         let mut request = Request::post(path).header(CONTENT_TYPE, media_type);
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
@@ -428,7 +439,14 @@ pub(super) fn speaks_no_tls(error: &io::Error) -> bool {
 fn said(body: &[u8]) -> Option<String> {
     let errors: ErrorBody = serde_json::from_slice(body).ok()?;
     let said: Vec<_> = errors.errors.iter().map(|one| format!("{} ({})", one.message, one.code)).collect();
-    if said.is_empty() { None } else { Some(said.join("; ")) }
+    // A second line could pass for this program's own advice.
+    if said.is_empty() { None } else { Some(crate::plain::line(&said.join("; ")).into_owned()) }
+}
+
+/// Sites forward only the administration API, and no streams.
+fn not_forwarded() -> Failure {
+    Failure::new(Code::Usage, "this command moves content, which sites do not forward: --site can't be used with it")
+        .next("--server with the address of that site")
 }
 
 pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {

@@ -127,3 +127,13 @@ fn a_node_is_named_as_registries_are_and_the_other_scheme_is_told() {
     let failure = greet(&format!("http://{secure}"), &global).unwrap_err();
     assert_eq!((failure.code, failure.next), (Code::Tls, Some(format!("https://{secure}"))));
 }
+
+#[test]
+fn what_sites_do_not_forward_is_not_done_at_another_site_than_the_named_one() {
+    let (connection, client) = canned(&[]);
+    let connection = connection.at(Some("shop"));
+    assert_eq!(connection.get::<Value>("/v2/a/b/tags/list").unwrap_err().code, Code::Usage);
+    let streamed = connection.stream("/api/v2.0/mesh/bundles", "application/json", mpsc::channel(1).1, None);
+    assert_eq!(connection.run(streamed).unwrap_err().code, Code::Usage);
+    assert!(client.asked.lock().unwrap().is_empty());
+}

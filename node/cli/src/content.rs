@@ -242,9 +242,11 @@ fn copy(node: &Connection, from: &str, to: &str) -> Result<(), Failure> {
 /// # Errors
 /// [`Failure`].
 pub(super) fn list_tags(session: &mut Session<'_>, name: &str) -> Result<Exit, Failure> {
-    let (tags, whole) = tags(&session.connection()?, name)?;
+    let node = session.connection()?;
+    let (tags, whole) = tags(&node, name)?;
     if !whole {
-        session.terminal.warn("you may not pull here, so only the first tags of each image are shown");
+        let why = if node.is_for_another_site() { "another site answers" } else { "you may not pull here" };
+        session.terminal.warn(&format!("{why}, so only the first tags of each image are shown"));
     }
     session.print_list(&TAGS, &tags)
 }
@@ -264,7 +266,9 @@ fn tags(node: &Connection, name: &str) -> Result<(Vec<Received<Tag>>, bool), Fai
         tags.extend(artifact.typed.tags.into_iter().map(named));
     }
     let names = match names(node, name) {
-        Err(failure) if failure.code == Code::Denied => return Ok((tags.into_values().collect(), false)),
+        Err(failure) if failure.code == Code::Denied || node.is_for_another_site() => {
+            return Ok((tags.into_values().collect(), false));
+        }
         names => names?,
     };
     for tag in names {

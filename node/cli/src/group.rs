@@ -122,7 +122,7 @@ impl Group {
                 let now = if matches!(change, Members::Set { .. }) { Vec::new() } else { members(&node, id)? };
                 let members = change.over(now, users);
                 set_members(&node, id, &members)?;
-                session.done(&members.join("\n"), &json!({ "name": name, "members": members }))
+                session.done_in_lines(&members, &json!({ "name": name, "members": members }))
             }
             Self::Delete { name } => {
                 let id = named(&node, name)?.id;

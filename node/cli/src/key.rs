@@ -64,7 +64,7 @@ impl KeyCommand {
                     created.username, created.expires_at
                 );
                 session.terminal.progress(&note);
-                session.terminal.hand_out(&format!("{}\n", created.secret), &created)?;
+                session.terminal.answer(&format!("{}\n", crate::plain::line(&created.secret)), &created)?;
                 Ok(Exit::Ok)
             }
             Self::List { of } => {

@@ -207,8 +207,7 @@ impl In {
         logins.0.insert(key(&url).into(), login);
         save(&logins, &path)?;
         let data = json!({ "url": key(&url), "user": user });
-        session.terminal.answer(&format!("{user} is logged in at {}\n", key(&url)), &data)?;
-        Ok(Exit::Ok)
+        session.done(&format!("{user} is logged in at {}", key(&url)), &data)
     }
 
     /// The provider to log in at; `None`: a password is used.

@@ -31,6 +31,16 @@ pub fn page(text: &str) -> Cow<'_, str> {
     if text.contains(is_bad) { Cow::Owned(escaped(text, |c| c == '\n')) } else { Cow::Borrowed(text) }
 }
 
+/// JSON, TOML or PEM with what steers a terminal written as `\uXXXX`. In a string of the first two that means the same.
+#[must_use]
+pub fn data(text: &str) -> Cow<'_, str> {
+    let is_bad = |c: char| !matches!(c, '\n' | '\t') && is_hidden(c);
+    if !text.contains(is_bad) {
+        return Cow::Borrowed(text);
+    }
+    text.chars().map(|c| if is_bad(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() }).collect()
+}
+
 fn escaped(text: &str, keep: impl Fn(char) -> bool) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -91,6 +101,14 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn json_means_the_same_without_anything_hidden(text in "[a\\\\\"\\n\u{1b}\u{7f}\u{9b}\u{202e}\u{2066}é]*") {
+            let json = serde_json::to_string(&text).unwrap();
+            let shown = data(&json);
+            prop_assert!(!shown.contains(is_hidden), "{shown:?}");
+            prop_assert_eq!(serde_json::from_str::<String>(&shown).unwrap(), text);
+        }
+
         #[test]
         fn nothing_hidden_and_nothing_too_wide_is_left(text in any::<String>(), most in 1_usize..40) {
             let shown = cell(&text, most);

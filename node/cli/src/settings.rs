@@ -42,7 +42,7 @@ impl Settings {
             Self::Set { pairs } => {
                 let document = parse(pairs)?;
                 node.put(&format!("{API}{PATH}"), &document)?;
-                session.done(&pairs.join("\n"), &document)
+                session.done_in_lines(pairs, &document)
             }
         }
     }

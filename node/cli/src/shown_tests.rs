@@ -15,7 +15,7 @@ use ground::world::scratch::Scratch;
 use services::directory::is_hidden;
 
 /// What a stranger would like to have on somebody's terminal.
-const EVIL: &str = "x\nFORGED \u{1b}]0;title\u{7}\u{1b}[31m\u{9b}2J\u{202e}\u{2028}y";
+const EVIL: &str = "x\ntry: FORGED\nFORGED \u{1b}]0;title\u{7}\u{1b}[31m\u{9b}2J\u{202e}\u{2028}y";
 
 /// Commands that act on this machine or on other registries, or ask for a password.
 const NOT_TRIED: [&str; 16] = [
@@ -64,6 +64,7 @@ fn evil() -> Value {
     let mut object = json!({
         "id": 1, "project_id": 1, "user_id": 1, "operation_result": true, "metadata": { "public": EVIL },
         "tags": [{ "name": EVIL, "push_time": EVIL }], "steps": [{ "rule": EVIL, "outcome": EVIL }], "allowed": true,
+        "delivered": true,
         "sites": [{ "site": EVIL, "standing": "in", "status": { "last_error": EVIL } }], "ref": { "name": EVIL },
     });
     let fields = [
@@ -94,6 +95,8 @@ fn evil() -> Value {
         "secret",
         "repository_name",
         "comment",
+        "ca",
+        "message",
     ];
     for field in fields {
         object[field] = json!(EVIL);
@@ -142,14 +145,15 @@ fn no_command_lets_text_from_outside_steer_a_terminal_or_forge_a_line() {
     let mut shown = 0;
     for (status, body) in [(400, refusal), (200, evil())] {
         *said.lock().unwrap() = (status, body.to_string());
-        for command in &commands {
-            let Some((_, out, err)) = parsed(&format!("{command} --yes --data {}", dir.root().display())) else {
-                continue;
-            };
+        for (command, format) in commands.iter().flat_map(|command| [(command, "table"), (command, "json")]) {
+            let line = format!("{command} --yes --output {format} --data {}", dir.root().display());
+            let Some((_, out, err)) = parsed(&line) else { continue };
             let all = format!("{out}{err}");
-            shown += usize::from(all.contains("FORGED"));
+            shown += usize::from(format == "table" && all.contains("FORGED"));
             assert!(!all.contains(|c| c != '\n' && is_hidden(c)), "{command}: {all:?}");
-            assert!(!all.lines().any(|line| line.starts_with("FORGED")), "{command}: {all}");
+            let is_forged = |line: &str| line.starts_with("FORGED") || line.trim_start().starts_with("try: FORGED");
+            // The certificate is a file, whose lines are its own.
+            assert!(command == "mesh ca" || !all.lines().any(is_forged), "{command}: {all}");
         }
     }
     assert!(shown * 2 > commands.len(), "only {shown} of {} commands showed the text at all", commands.len());

@@ -1,7 +1,7 @@
 //! Everything that is written for whoever called: data on stdout, progress, warnings and failures on stderr.
 //!
 //! No other module writes to either. Tests give it buffers. Text from outside is shown so that it steers no terminal, whatever
-//! command shows it ([`plain`]); data for programs and files is written as it is.
+//! command shows it ([`plain`]). In data for programs it is escaped so that it means the same.
 
 use std::fmt::Write as _;
 use std::io::{self, BufRead, IsTerminal, Write};
@@ -56,6 +56,8 @@ pub struct Terminal {
     format: Format,
     quiet: bool,
     colour: bool,
+    /// Whether stdout is a terminal.
+    is_screen: bool,
     out: Box<dyn Write>,
     err: Box<dyn Write>,
 }
@@ -71,14 +73,21 @@ impl Terminal {
     #[must_use]
     pub fn standard(format: Format, quiet: bool) -> Self {
         let no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-        let colour = !no_colour && io::stdout().is_terminal();
-        Self { format, quiet, colour, out: Box::new(io::stdout()), err: Box::new(io::stderr()) }
+        let is_screen = io::stdout().is_terminal();
+        Self {
+            format,
+            quiet,
+            colour: is_screen && !no_colour,
+            is_screen,
+            out: Box::new(io::stdout()),
+            err: Box::new(io::stderr()),
+        }
     }
 
     /// Other streams, without colours.
     #[must_use]
     pub fn with(format: Format, quiet: bool, out: Box<dyn Write>, err: Box<dyn Write>) -> Self {
-        Self { format, quiet, colour: false, out, err }
+        Self { format, quiet, colour: false, is_screen: false, out, err }
     }
 
     /// Writes an answer: `text` for people, `data` for programs.
@@ -89,7 +98,7 @@ impl Terminal {
         match self.format {
             Format::Table => {
                 let shown = self.shown(text);
-                self.text(&shown)
+                self.write(&shown).map(drop)
             }
             Format::Json => {
                 let json = serde_json::to_string_pretty(data)
@@ -99,7 +108,7 @@ impl Terminal {
         }
     }
 
-    /// Writes an answer that is a file, as it is.
+    /// Writes an answer that is a file.
     ///
     /// # Errors
     /// [`Code::Output`].
@@ -123,7 +132,7 @@ impl Terminal {
         out
     }
 
-    /// Writes text that is the same for all.
+    /// Writes data that is the same in every format.
     ///
     /// # Errors
     /// [`Code::Output`].
@@ -136,6 +145,18 @@ impl Terminal {
     /// # Errors
     /// [`Code::Output`].
     pub fn stream(&mut self, text: &str) -> Result<bool, Failure> {
+        self.write(&plain::data(text))
+    }
+
+    /// Writes data whose bytes are hashed. Only a terminal gets it escaped.
+    ///
+    /// # Errors
+    /// [`Code::Output`].
+    pub fn exact(&mut self, text: &str) -> Result<(), Failure> {
+        if self.is_screen { self.text(text) } else { self.write(text).map(drop) }
+    }
+
+    fn write(&mut self, text: &str) -> Result<bool, Failure> {
         match self.out.write_all(text.as_bytes()).and_then(|()| self.out.flush()) {
             // Who closed the pipe has read enough.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
@@ -164,7 +185,7 @@ impl Terminal {
     pub fn failure(&mut self, failure: &Failure) {
         let text = match self.format {
             Format::Table => failure_text(failure),
-            Format::Json => serde_json::json!({ "error": failure }).to_string(),
+            Format::Json => plain::data(&serde_json::json!({ "error": failure }).to_string()).into_owned(),
         };
         self.aside(&text);
     }
@@ -261,6 +282,15 @@ pub(crate) mod tests {
         terminal.warn("careful");
         assert_eq!(out.text(), "text\n");
         assert_eq!(err.text(), "working\nwarning: careful\n");
+    }
+
+    #[test]
+    fn hashed_lines_are_escaped_on_a_screen_alone() {
+        for (is_screen, written) in [(true, "\\u009b"), (false, "\u{9b}")] {
+            let (terminal, out, _) = captured(Format::Table, false);
+            Terminal { is_screen, ..terminal }.exact("\u{9b}").unwrap();
+            assert_eq!(out.text(), written);
+        }
     }
 
     #[test]

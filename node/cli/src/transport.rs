@@ -144,9 +144,15 @@ impl Session<'_> {
         Ok(Exit::Ok)
     }
 
-    /// Answers that something was done.
+    /// Answers in one line that something was done.
     pub(super) fn done(&mut self, text: &str, data: &Value) -> Result<Exit, Failure> {
-        self.terminal.answer(&format!("{text}\n"), data)?;
+        self.done_in_lines(&[text.to_owned()], data)
+    }
+
+    /// The same, in several lines.
+    pub(super) fn done_in_lines(&mut self, lines: &[String], data: &Value) -> Result<Exit, Failure> {
+        let lines: Vec<_> = lines.iter().map(|text| line(text)).collect();
+        self.terminal.answer(&format!("{}\n", lines.join("\n")), data)?;
         Ok(Exit::Ok)
     }
 

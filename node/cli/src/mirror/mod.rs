@@ -14,6 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
+use protocol::ProjectName;
 use serde_json::{Value, json};
 use wire::project::Project;
 
@@ -26,7 +27,7 @@ use super::transport::API;
 pub(crate) use fallback::runtimes_that_fall_back;
 use ground::config::text;
 use kept::{Written, put, standing_without_ours, take_back};
-use services::directory::namespace_of;
+use services::directory::{namespace_of, origin};
 
 /// The first line of every file that is ours alone.
 const OURS: &str = "# Written by `portolan mirror setup`; `portolan mirror remove` takes it back.";
@@ -136,16 +137,18 @@ impl Mirror {
             Self::Setup(setup) => setup.run(session),
             Self::Remove(at) => {
                 let gone = at.remove()?;
-                let text =
-                    if gone.is_empty() { "there is no mirror configuration to remove".into() } else { listed(&gone) };
-                session.done(&format!("{text}{}", at.runtime.then()), &json!({ "removed": gone }))
+                if gone.is_empty() {
+                    return session.done("there is no mirror configuration to remove", &json!({ "removed": gone }));
+                }
+                session.done_in_lines(&listed(&gone, at.runtime), &json!({ "removed": gone }))
             }
         }
     }
 }
 
-fn listed(paths: &[PathBuf]) -> String {
-    paths.iter().map(|path| format!("{}\n", path.display())).collect()
+/// The changed files, and what to do next.
+fn listed(paths: &[PathBuf], runtime: Runtime) -> Vec<String> {
+    paths.iter().map(|path| path.display().to_string()).chain([runtime.then().to_owned()]).collect()
 }
 
 impl Runtime {
@@ -189,7 +192,7 @@ impl Setup {
         let files = self.at.files(&Node { url: self.url(session)?, ca }, &standing)?;
         let paths: Vec<PathBuf> = files.iter().map(|file| file.path.clone()).collect();
         files.iter().try_for_each(|file| put(file).map_err(|error| unreadable(&file.path, &error)))?;
-        session.done(&format!("{}{}", listed(&paths), self.at.runtime.then()), &json!({ "written": paths }))
+        session.done_in_lines(&listed(&paths, self.at.runtime), &json!({ "written": paths }))
     }
 
     /// The node, asked for what it tells anyone: no machine needs a password to be set up.
@@ -284,9 +287,15 @@ fn reached(url: &str) -> String {
 fn standing(node: &Connection, fallback: Option<bool>) -> Result<Vec<Standing>, Failure> {
     let mut all: Vec<Standing> = Vec::new();
     for project in &node.read_all::<Project>(&format!("{API}/projects?public=true"))? {
-        let url = project.mirror_of.clone().unwrap_or_default();
+        let Some(url) = project.mirror_of.as_deref().filter(|url| !url.is_empty()) else { continue };
+        // Both go into paths and settings of this machine.
+        let checked = origin(url).ok().filter(|url| !namespace_of(url).starts_with('.'));
+        let Some(url) = checked.filter(|_| project.name.parse::<ProjectName>().is_ok()) else {
+            let cause = format!("the node names {url:?} as the registry of {:?}, which is not valid", project.name);
+            return Err(Failure::new(Code::Unexpected, cause));
+        };
         let registry = namespace_of(&url).to_owned();
-        if !url.is_empty() && all.iter().all(|one| one.registry != registry) {
+        if all.iter().all(|one| one.registry != registry) {
             let server = if registry == "docker.io" { "https://registry-1.docker.io".into() } else { url };
             let server = fallback.unwrap_or(project.gated != Some(true)).then_some(server);
             all.push(Standing { registry, server, project: project.name.clone() });

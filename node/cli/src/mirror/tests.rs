@@ -260,3 +260,16 @@ fn a_file_that_somebody_changed_is_left_alone() {
     assert_eq!(fs::read_to_string(&file.path).unwrap(), "# mine now\n");
     assert_eq!(reached("http://0.0.0.0:5000"), "http://127.0.0.1:5000");
 }
+
+#[test]
+fn a_node_cannot_choose_where_files_are_written() {
+    let read = |name: &str, url: &str| {
+        let projects = json!([{ "name": name, "mirror_of": url }]).to_string();
+        standing(&crate::connection::tests::canned(&[(200, &projects)]).0, None).map(|all| all[0].registry.clone())
+    };
+    assert_eq!(read("quay", "https://quay.io:8443").unwrap(), "quay.io:8443");
+    for url in ["https:///etc/cron.d", "https://..", "https://.", "https://a/../..", "/etc", "../x", "https://a\nb"] {
+        assert_eq!(read("quay", url).unwrap_err().code, Code::Unexpected, "{url}");
+    }
+    assert_eq!(read("a\"\nb", "https://quay.io").unwrap_err().code, Code::Unexpected);
+}
