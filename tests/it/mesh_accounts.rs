@@ -299,6 +299,39 @@ fn a_limited_site_forwards_hidden_and_absent_names_alike() {
 }
 
 #[test]
+fn a_limited_site_changes_the_labels_and_gates_of_its_own_projects_alone() {
+    let hub = TestNode::with(setup(None));
+    let [shop, vault] = ["shop", "vault"].map(|name| made(&hub.admin(), "/projects", &json!({ "project_name": name })));
+    let ann = enrol(&hub.admin(), "ann");
+    put(&hub.admin(), &format!("/users/{ann}/sysadmin"), &json!({ "sysadmin_flag": true })).expect(200);
+    appoint(&hub.admin(), "shop", "ann", 1);
+    let edge = TestNode::with(setup(Some(invite(&hub, "edge", &["--project", "shop"]))));
+    said(&hub, &["user", "login-at", "ann", "edge"]);
+    until_let_in(&edge, "ann", PILOT);
+    let ann = edge.web().signed_in("ann", PILOT);
+    let sites = said(&hub, &["mesh", "sites"]);
+    let main = sites.as_array().unwrap().iter().find(|site| site["here"] == true).unwrap()["site"].as_str().unwrap();
+    let headers = [("Portolan-Site", main), ("Content-Type", "application/json")];
+    let at_hub = |method, path: &str, body: &Value| {
+        ann.send(method, &format!("/api/v2.0{path}"), &headers, body.to_string().as_bytes()).status
+    };
+    for kind in ["/labels", "/mesh/gates"] {
+        let item = |scope: &str, project| json!({ "name": "one", "scope": scope, "project_id": project });
+        let own = format!("{kind}/{}", made(&ann, kind, &item("p", shop)));
+        assert_eq!(at_hub("PUT", &own, &json!({ "name": "two" })), 200, "{own}");
+        assert_eq!(at_hub("DELETE", &own, &json!({})), 200, "{own}");
+        assert_eq!([item("p", vault), item("g", shop)].map(|item| at_hub("POST", kind, &item)), [403; 2], "{kind}");
+        assert_eq!(at_hub("GET", &format!("{kind}?scope=g&project_id={shop}"), &json!({})), 403, "{kind}");
+        let of_system = made(&hub.admin(), kind, &json!({ "name": "all", "scope": "g" }));
+        for id in [made(&hub.admin(), kind, &item("p", vault)), of_system, 999] {
+            for method in ["GET", "PUT", "DELETE"] {
+                assert_eq!(at_hub(method, &format!("{kind}/{id}"), &json!({})), 404, "{method} {kind}/{id}");
+            }
+        }
+    }
+}
+
+#[test]
 fn an_upstream_login_stays_at_the_site_where_it_is_entered() {
     const SECRET: &str = "s3cret-of-the-upstream";
     let first = TestNode::with(setup(None));

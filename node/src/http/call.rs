@@ -228,6 +228,19 @@ impl Call {
         self.head.headers.get(name).and_then(|value| value.to_str().ok())
     }
 
+    /// The text of a header that changes what a request does, so that it must not count as absent when it is unreadable.
+    ///
+    /// # Errors
+    /// 400 for a header that is repeated, or is not ASCII.
+    pub(super) fn deciding_header(&self, name: &'static str) -> Result<Option<&str>, Error> {
+        let mut values = self.head.headers.get_all(name).iter();
+        match (values.next().map(http::HeaderValue::to_str), values.next()) {
+            (None, _) => Ok(None),
+            (Some(Ok(text)), None) => Ok(Some(text)),
+            (Some(_), _) => Err(Error::bad("BAD_REQUEST", format!("the header {name} must be sent once, in ASCII"))),
+        }
+    }
+
     /// Whether a header such as `Accept` lists this word, with a weight above zero. A wildcard does not count.
     pub(super) fn accepts(&self, header: HeaderName, word: &str) -> bool {
         let lines = self.head.headers.get_all(header).iter().filter_map(|value| value.to_str().ok());

@@ -26,7 +26,14 @@ const X_REQUEST_ID: &str = "x-request-id";
 pub(super) const PORTOLAN_SITE: &str = "portolan-site";
 
 /// What else of a request's headers another site is told.
-pub(super) const TOLD: [&str; 3] = ["content-type", "accept", "x-is-resource-name"];
+pub(super) const TOLD: [&str; 6] = [
+    "content-type",
+    "accept",
+    "x-is-resource-name",
+    "x-resource-name-in-location",
+    "x-accept-vulnerabilities",
+    "portolan-replicated-from",
+];
 
 /// What of an answer's headers another site repeats.
 const REPEATED: [&str; 7] = ["content-type", "warning", "location", "link", "x-total-count", "retry-after", "allow"];

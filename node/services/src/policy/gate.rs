@@ -106,12 +106,7 @@ impl Gate {
     /// Whether the account behind `principal` has a permission, whatever credential was shown.
     #[must_use]
     pub fn may(&self, principal: &Principal, permission: Permission, on: AccessTarget<'_>) -> bool {
-        self.directory.read(|book| {
-            let allows = |on: AccessTarget<'_>| rights::allows(book, principal.kind(), permission, on);
-            let names = if let AccessTarget::Repository(name) = on { book.both_names(name) } else { None };
-            // A grant on either name is one on the repository.
-            allows(on) || names.is_some_and(|names| names.iter().any(|name| allows(AccessTarget::Repository(name))))
-        })
+        self.directory.read(|book| rights::because_of_any_name(book, principal.kind(), permission, on).is_some())
     }
 
     /// What the account may see. A token of registry clients says nothing about that: it sees what anyone does.

@@ -82,6 +82,20 @@ pub fn because(
     public.or_else(|| own(book, who, permission, on))
 }
 
+/// As [`because`]. A cached image of Docker Hub has two names, and a right on either is one on the repository.
+#[must_use]
+pub fn because_of_any_name(
+    book: &DirectorySnapshot,
+    who: PrincipalKind,
+    permission: Permission,
+    on: AccessTarget<'_>,
+) -> Option<Because> {
+    because(book, who, permission, on).or_else(|| {
+        let AccessTarget::Repository(name) = on else { return None };
+        book.both_names(name)?.iter().find_map(|name| because(book, who, permission, AccessTarget::Repository(name)))
+    })
+}
+
 /// Why `who` may do this by a right of their own, which everyone's is not.
 #[must_use]
 pub fn own(

@@ -104,7 +104,8 @@ pub fn explain(
     };
     let (permission, on) = asked;
     let is_in = tell_account(book, now, who, listener, &mut tell);
-    let allowed = is_in && rights::allows(book, who, permission, on);
+    let because = rights::because_of_any_name(book, who, permission, on).filter(|_| is_in);
+    let allowed = because.is_some();
     let project = on.project();
     let entry = project.as_ref().and_then(|name| book.project(name));
     let sees = |entry: &ProjectEntry| {
@@ -128,7 +129,7 @@ pub fn explain(
     if is_in && matches!(who, PrincipalKind::Robot(_)) {
         tell_robot(book, who, asked, listener, &mut tell);
     }
-    let outcome = match rights::because(book, who, permission, on).filter(|_| is_in) {
+    let outcome = match because {
         Some(because) => reason(book, entry, &because),
         None => format!("nothing allows {permission}"),
     };

@@ -43,6 +43,9 @@ const NAMED: Duration = Duration::from_secs(280);
 /// How long a change made elsewhere is waited for here, so that who made it sees it.
 const HEARD: Duration = Duration::from_secs(2);
 
+/// The most header lines that are forwarded with a request.
+const MAX_HEADER_LINES: usize = 16;
+
 /// The operations that change which sites are in the mesh, or their grants.
 const MEMBERSHIP: [&str; 10] = [
     "inviteSite",
@@ -70,7 +73,7 @@ pub(super) fn check_suspension(call: &Call, matched: &Matched) -> Result<(), Err
 
 /// Answers what is for another site; `None`: it is for this one.
 pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving) -> Result<Option<Response>, Error> {
-    let Some(name) = call.header(PORTOLAN_SITE) else { return Ok(None) };
+    let Some(name) = call.deciding_header(PORTOLAN_SITE)? else { return Ok(None) };
     let here = call.registry().site();
     if name == here.name() {
         return Ok(None);
@@ -202,14 +205,24 @@ pub(super) fn password(call: &Call) -> Result<Option<String>, Error> {
 
 /// As [`asked`], for a given caller.
 pub(super) fn request(call: &Call, asker: ForwardedIdentity, body: &[u8], further: bool) -> ForwardedRequest {
-    let header = |name: &&str| Some(((*name).to_owned(), call.header(*name)?.to_owned()));
+    // Every line of a header travels, so that the other site refuses what this one would.
+    let lines = |name: &&'static str| {
+        let (name, values) = (*name, call.headers().get_all(*name).iter());
+        values.map(move |value| (name.to_owned(), String::from_utf8_lossy(value.as_bytes()).into_owned()))
+    };
     let target = call.head.uri.path_and_query().map_or_else(|| call.path(), |target| target.as_str());
     ForwardedRequest {
         request: call.id.to_string(),
         asker,
         method: call.method().as_str().to_owned(),
         target: target.to_owned(),
-        headers: TOLD.iter().chain(further.then_some(&PORTOLAN_SITE)).filter_map(header).collect(),
+        headers: further
+            .then_some(&PORTOLAN_SITE)
+            .into_iter()
+            .chain(&TOLD)
+            .flat_map(lines)
+            .take(MAX_HEADER_LINES)
+            .collect(),
         body: body.to_vec(),
     }
 }
@@ -229,6 +242,11 @@ pub(super) fn tells(call: &Call) -> impl Fn(Option<&ScopeId>) -> bool {
         None => true,
         Some((node, roster)) => scope.is_some_and(|scope| roster.may_hold(node, scope)),
     }
+}
+
+/// The refusal of a request that is about more than the projects of the site that forwards it.
+pub(super) fn beyond_site() -> Error {
+    error::denied("the forwarding site does not hold all projects: use another site")
 }
 
 /// Refuses what a site that is not for all projects would learn by handing it on: that of others there are any.
@@ -261,9 +279,8 @@ struct Partial<'s> {
 
 impl Partial<'_> {
     fn check(&self, matched: &Matched, (headers, query, body): (&HeaderMap, &Query<'_>, &Value)) -> Result<(), Error> {
-        let refused = || error::denied("the forwarding site does not hold all projects: use another site");
         match matched.route.reach() {
-            Reach::Nothing => return Err(refused()),
+            Reach::Nothing => return Err(beyond_site()),
             Reach::Everything => return Ok(()),
             Reach::Named => {}
         }
@@ -286,7 +303,7 @@ impl Partial<'_> {
         };
         let places = matched.route.places;
         let is_of_site = robot.is_none_or(self.covers_robot) && (places.is_empty() || body.is_object());
-        if is_of_site && places.iter().all(is_covered) { Ok(()) } else { Err(refused()) }
+        if is_of_site && places.iter().all(is_covered) { Ok(()) } else { Err(beyond_site()) }
     }
 
     /// The project that a parameter is about.

@@ -155,3 +155,14 @@ fn an_image_of_one_part_is_in_the_project_that_such_images_have() {
         assert_eq!(project_of(none), "", "{none}");
     }
 }
+
+#[test]
+fn a_site_may_forward_every_operation_on_what_its_projects_own() {
+    let of_projects = crate::registry::governed::GOVERNED_KINDS.iter().filter(|spec| spec.access.lives(true));
+    for spec in of_projects {
+        let is_its = |route: &&Route| route.path == spec.routes.collection() || route.path == spec.routes.path;
+        for route in table::all().iter().filter(is_its) {
+            assert_eq!(route.reach(), Reach::Named, "{} {}", route.method, route.path);
+        }
+    }
+}

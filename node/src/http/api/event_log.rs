@@ -37,7 +37,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
 
 fn query_of(ask: &Ask<'_>, default_since: &str) -> Result<EventQuery, Error> {
     let (query, is_set) = (ask.call.query()?, |text: &&str| !text.is_empty());
-    let since = ask.call.header("last-event-id").filter(is_set).or(query.one("since")?.filter(is_set));
+    let since = ask.call.deciding_header("last-event-id")?.filter(is_set).or(query.one("since")?.filter(is_set));
     Ok(EventQuery {
         since: since.unwrap_or(default_since).to_owned(),
         project: query.one("project")?.filter(is_set).map(str::to_owned),

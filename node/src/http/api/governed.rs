@@ -6,7 +6,7 @@ use super::ask::{Ask, refused_by_system};
 use super::paged::{Page, Paged};
 use super::q::{self, Field, Filter, ListQuery};
 use super::route::{self, Listing, NO_PROJECT, Names, Need, PREFIX, Param, Places, ProjectKey, Route, RouteSpec, of};
-use super::{error, sorted};
+use super::{elsewhere, error, sorted};
 use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::Verb;
@@ -29,7 +29,10 @@ impl KindVisitor for KindTable {
         let KindSpec { access, routes, .. } = K::SPEC;
         let (collection, item, tag) = (routes.collection(), routes.path, routes.tag);
         let need = |verb| need(*access, verb);
-        let write = |route: RouteSpec| if *access == KindAccess::Administrator { route.of_all_sites() } else { route };
+        // The handlers hold a forwarding site to its projects: see `place_permit` and `item_permit`.
+        let read = |route: RouteSpec| if chooses_scope(K::SPEC) { route.of_named() } else { route };
+        let write =
+            |route: RouteSpec| if *access == KindAccess::Administrator { route.of_all_sites() } else { read(route) };
         let mut params: Vec<_> = routes.filters.iter().map(|name| Param::text(name, Names::Nothing)).collect();
         let mut places: Places = NO_PROJECT;
         if chooses_scope(K::SPEC) {
@@ -40,13 +43,13 @@ impl KindVisitor for KindTable {
         let route = route::get(collection, tag, need(Verb::List), routes.list.1).with(params.leak());
         let route =
             if routes.filters.contains(&"sort") { route.pages(of::<K::Answer>) } else { route.lists(of::<K::Answer>) };
-        self.0.push(route.serves(routes.list.0, |ask| Box::pin(list::<K>(ask))));
+        self.0.push(read(route).serves(routes.list.0, |ask| Box::pin(list::<K>(ask))));
         if let Some((id, summary)) = routes.create {
             let route = route::post(collection, tag, need(Verb::Create), summary).takes(of::<K::Create>, places);
             self.0.push(write(route).creates().serves(id, |ask| Box::pin(create::<K>(ask))));
         }
         let route = route::get(item, tag, need(Verb::Read), routes.get.1).gives(of::<K::Answer>);
-        self.0.push(route.serves(routes.get.0, |ask| Box::pin(get::<K>(ask))));
+        self.0.push(read(route).serves(routes.get.0, |ask| Box::pin(get::<K>(ask))));
         let route = route::put(item, tag, need(Verb::Update), routes.update.1).takes(of::<K::Update>, NO_PROJECT);
         self.0.push(write(route).serves(routes.update.0, |ask| Box::pin(update::<K>(ask))));
         if let Some((id, summary)) = routes.delete {
@@ -99,7 +102,8 @@ fn place_permit(
 ) -> Result<GovernedPermit, Error> {
     let project = match scope {
         _ if !chooses_scope(spec) => ask.matched.project(ask.call.headers())?,
-        (Some("g"), _) => None,
+        (Some("g"), _) if elsewhere::tells(ask.call)(None) => None,
+        (Some("g"), _) => return Err(elsewhere::beyond_site()),
         (Some("p"), Some(id @ 1..)) => Some(ProjectKey::Id(id)),
         (Some("p"), _) => return Err(error::bad_request("scope p needs a project_id")),
         _ => return Err(error::bad_request("scope must be g for the system or p for a project")),
@@ -107,7 +111,8 @@ fn place_permit(
     permit(ask, spec, verb, project.as_ref())
 }
 
-/// The id in the path, and the permit for that item. An item that the caller may not see is answered like an absent one.
+/// The id in the path, and the permit for that item. An item that the caller or a forwarding site may not see is
+/// answered like an absent one.
 pub(super) fn item_permit(ask: &Ask<'_>, spec: &KindSpec, verb: Verb) -> Result<(u32, GovernedPermit), Error> {
     let absent = || error::not_found(spec.noun);
     let variable = spec.routes.id_variable();
@@ -118,7 +123,9 @@ pub(super) fn item_permit(ask: &Ask<'_>, spec: &KindSpec, verb: Verb) -> Result<
     if !chooses_scope(spec) {
         return Ok((id, place_permit(ask, spec, verb, (None, None))?));
     }
-    let Some(project) = ask.call.registry().project_of_item(spec, id) else {
+    let tells = elsewhere::tells(ask.call);
+    let project = ask.call.registry().project_of_item(spec, id);
+    let Some(project) = project.filter(|project| tells(project.as_ref().map(|project| &project.scope))) else {
         return ask.logged_in().and_then(|_| Err(absent()));
     };
     let project = project.map(|project| ProjectKey::Id(project.settings.id.into()));

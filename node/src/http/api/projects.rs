@@ -18,7 +18,7 @@ fn id(ask: &Ask<'_>, name: &str, what: &str) -> Result<u32, Error> {
 
 /// A header that is a truth value.
 fn header_flag(ask: &Ask<'_>, name: &'static str) -> Result<bool, Error> {
-    match ask.call.header(name) {
+    match ask.call.deciding_header(name)? {
         None | Some("") => Ok(false),
         Some(text) => q::flag(text).ok_or_else(|| error::unprocessable(format!("{name} must be true or false"))),
     }

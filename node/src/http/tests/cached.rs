@@ -167,6 +167,13 @@ async fn both_names_of_an_image_of_docker_hub_are_one_repository() {
     edge.pull_all("hub/app", "v1").await;
     let listed = edge.looked_at("/projects/hub/repositories").await;
     assert_eq!((listed.as_array().unwrap().len(), &listed[0]["name"]), (1, &json!("hub/library/app")));
+    edge.enrol("ann").await;
+    let grant = json!({ "repository": "app", "entity_type": "u", "entity_name": "ann", "role_id": 1 });
+    assert_eq!(edge.by("admin", "POST", "/mesh/projects/hub/grants", &grant).await.status, 201);
+    for (name, allowed) in [("app", true), ("library/app", true), ("other", false)] {
+        let why = edge.looked_at(&format!("/mesh/why?principal=ann&action=artifact:delete&image=hub/{name}")).await;
+        assert_eq!(why["allowed"], allowed, "{name}: {why}");
+    }
 
     let other = json!({ "name": "other", "type": "docker-registry", "url": format!("http://{}", far.address) });
     assert_eq!(edge.by("admin", "POST", "/registries", &other).await.status, 201);

@@ -17,6 +17,17 @@ fn over_system(held: &[&str]) -> Value {
 }
 
 #[tokio::test]
+async fn a_request_for_a_site_with_an_unreadable_name_is_not_done_here() {
+    let edge = Edge::start().await;
+    edge.open_project("beta").await;
+    for site in ["Portolan-Site: zürich\r\n", "Portolan-Site: a\r\nPortolan-Site: b\r\n"] {
+        let headers = format!("{}{site}", basic_of("admin", super::PASSWORD));
+        assert_eq!(edge.ask(&headers, "DELETE", "/projects/beta", Value::Null).await.status, 400, "{site}");
+    }
+    assert_eq!(edge.order("GET", "/projects/beta", Value::Null).await.status, 200);
+}
+
+#[tokio::test]
 async fn no_cache_may_keep_what_a_browser_was_told() {
     let edge = Edge::start().await;
     edge.open_project("beta").await;

@@ -77,7 +77,7 @@ pub(super) async fn stream(ask: &Ask<'_>) -> Result<Response, Error> {
     let (place, party) = (take_place(call, sight).await?, surveys::party(call));
     let query = call.query()?;
     // A browser that connects again repeats the URL, and adds the header.
-    let after = call.header("last-event-id").or(query.one("after")?).filter(|id| !id.is_empty());
+    let after = call.deciding_header("last-event-id")?.or(query.one("after")?).filter(|id| !id.is_empty());
     call.registry().look_for_changes(&sight).await?;
     let first = hints_since(&call.app, party, sight, after).await?.hints;
     let caller = CheckedCaller::new(&call.principal, call.credentials().ok().as_ref());

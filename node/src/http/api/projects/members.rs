@@ -6,11 +6,12 @@ use super::{id, time};
 use crate::auth::PrincipalKind;
 use crate::http::Response;
 use crate::http::api::ask::Ask;
-use crate::http::api::error;
 use crate::http::api::model::mesh::{Grant, GrantReq};
 use crate::http::api::model::people::{PermissionPair, RobotsLeft};
 use crate::http::api::model::project::{ProjectMember, ProjectMemberEntity, RoleRequest};
 use crate::http::api::paged::Page;
+use crate::http::api::q::Field;
+use crate::http::api::{error, sorted};
 use crate::http::error::Error;
 use crate::registry::{MemberSelector, ProjectMembership};
 
@@ -129,8 +130,18 @@ fn show_grant(grant: ProjectMembership) -> Grant {
 }
 
 pub(in crate::http::api) fn list_grants(ask: &Ask<'_>) -> Result<Response, Error> {
-    let page = Page::read(&ask.call.query()?)?;
-    page.of(ask.call.registry().memberships(ask.project()?, true)).map(show_grant).respond(&ask.call.head.uri)
+    let grants = ask.call.registry().memberships(ask.project()?, true).into_iter().map(show_grant);
+    let page = sorted::page(&ask.list()?, grants, |grant, key| match key {
+        "id" => Some(Field::Number(grant.id)),
+        "repository" => Some(Field::Text(&grant.repository)),
+        "entity_type" => Some(Field::Text(&grant.entity_type)),
+        "entity_id" => Some(Field::Number(grant.entity_id)),
+        "entity_name" => Some(Field::Text(&grant.entity_name)),
+        "role_id" => Some(Field::Number(grant.role_id)),
+        "role_name" => Some(Field::Text(&grant.role_name)),
+        _ => None,
+    });
+    page.respond(&ask.call.head.uri)
 }
 
 pub(in crate::http::api) async fn create_grant(ask: &mut Ask<'_>) -> Result<Response, Error> {

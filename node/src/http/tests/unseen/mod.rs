@@ -413,3 +413,21 @@ async fn executions_of_rules_show_nowhere() {
         assert_eq!(differing(outsider, &askings, &ask_all(&world, outsider, &askings).await, before), [""; 0]);
     }
 }
+
+/// A list that ignored its filter would also take one that is malformed.
+#[tokio::test]
+async fn every_list_that_offers_a_filter_reads_it() {
+    let world = World::new().await;
+    let mut ignoring = Vec::new();
+    for route in table::all().iter().filter(|route| route.listing == Listing::Queried) {
+        let mut asking = askings_of(route, &world).remove(0);
+        asking.target += if asking.target.contains('?') { "&q=malformed" } else { "?q=malformed" };
+        if world.order(&asking).await.0 == 200 {
+            ignoring.push(route.operation);
+        }
+    }
+    assert_eq!(ignoring, [""; 0]);
+    let grants = "/mesh/projects/vault/grants?q=entity_name%3Dpartner";
+    let grants = world.edge.order("GET", grants, Value::Null).await.json();
+    assert_eq!((grants.as_array().unwrap().len(), &grants[0]["repository"]), (1, &json!("seen/**")));
+}
