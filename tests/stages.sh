@@ -3,21 +3,23 @@
 # A stage is a function `stage_NAME`, named in `stages`, `limits` and `everything`. It fails by its status, and counts as
 # skipped when it adds a line to the file $PORTOLAN_SKIPPED. All stages of a run share the folder $scratch.
 
-stages=(setup fmt docs deny build test conformance clients harbor console manual install fuzz clippy doc)
+stages=(setup fmt docs deny build lint test conformance clients harbor install fuzz console manual simulate examples)
 
-# Seconds after which a stage counts as hung. Those of clippy and doc allow for their low priority.
+# Seconds after which a stage counts as hung. Those of simulate and examples allow for their low priority.
 declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=2400 [test]=3000 [conformance]=1200 [clients]=1500
-    [harbor]=1500 [console]=1800 [manual]=1200 [install]=1200 [fuzz]=1200 [clippy]=4500 [doc]=4500)
+    [harbor]=1500 [console]=1800 [manual]=1200 [install]=1200 [fuzz]=1200 [lint]=2400 [simulate]=3600 [examples]=3600)
 
 everything() {
     in_background 0 setup fmt docs deny
     # On a bare machine the build needs the C compiler from setup.
     command -v cc >/dev/null || wait
-    in_order build
+    in_order build lint
     wait
-    # The lints get the processor time that the tests leave while they wait.
-    in_background 19 clippy doc
-    in_order test conformance clients harbor console manual install fuzz
+    # These have no deadlines inside, so they take the processor time that the other tests leave while they wait.
+    in_background 19 simulate examples
+    # These have networks of their own, so they can't take the ports of the stories.
+    in_background 0 console manual
+    in_order test conformance clients harbor install fuzz
     wait
 }
 
@@ -26,28 +28,41 @@ stage_setup() { tests/setup; }
 stage_fmt() { cargo fmt --all --check && cargo fmt --check --manifest-path tests/fuzz/Cargo.toml; }
 
 stage_build() {
-    cargo build --workspace --bin portolan --tests --message-format json-render-diagnostics >"$scratch/build.json"
+    cargo build --workspace --bins --tests --color never --message-format json-render-diagnostics \
+        2>&1 >"$scratch/build.json" | tee "$scratch/build.messages"
 }
 
-# Every test program, less the stories that the next three stages pick by name.
+# The build has run clippy and rustdoc through tests/compiler. Cargo repeats their warnings for crates that are up to date.
+stage_lint() {
+    built || return 1
+    grep -q '^warning: .* generated [0-9]* warning' "$scratch/build.messages" || return 0
+    grep -v '^ *\(Compiling\|Download\|Finished\)' "$scratch/build.messages" | sed 's/^warning: /error: /'
+    return 1
+}
+
+is_simulation() { [[ ${1##*/} == protocol-* || ${1##*/} == simulations-* ]]; }
+
+# The tests that run in virtual time.
+stage_simulate() {
+    built || return 1
+    local program programs=()
+    for program in "${!folders[@]}"; do
+        ! is_simulation "$program" || programs+=("$program")
+    done
+    ((${#programs[@]})) && run_each "${programs[@]}"
+}
+
+# Every other test program, less the stories that the next three stages pick by name.
 stage_test() {
     built || return 1
-    local failed=0 program computing=() others=()
+    local failed=0 program others=()
     for program in "${!folders[@]}"; do
-        case ${program##*/} in
-            it-*) ;;
-            # These run in virtual time, so a low priority cannot make them fail.
-            protocol-* | simulations-*) computing+=("$program") ;;
-            *) others+=("$program") ;;
-        esac
+        [[ ${program##*/} == it-* ]] || is_simulation "$program" || others+=("$program")
     done
-    niceness=10 run_each "${computing[@]}" >"$scratch/computing.log" 2>&1 &
-    trap 'cat "$scratch/computing.log"' EXIT
     # Stories mostly wait for other processes.
     RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 2))} \
         run_named it --skip oci_conformance_ --skip real_client_over_ --skip harbor_client_ || failed=1
     run_each "${others[@]}" || failed=1
-    wait $! || failed=1
     return "$failed"
 }
 
@@ -59,7 +74,7 @@ stage_harbor() { built && run_named it harbor_client_; }
 
 # Lints the web console, checks that its committed build is up to date, and runs its tests in Chromium.
 stage_console() {
-    if ! command -v chromium >/dev/null || [[ ! -d node/ui/node_modules ]]; then
+    if ! command -v chromium-headless-shell chromium >/dev/null || [[ ! -d node/ui/node_modules ]]; then
         skip "chromium or the console's packages are missing"
         return
     fi
@@ -67,7 +82,7 @@ stage_console() {
     local failed=0
     npm run --silent check || failed=1
     npm run --silent compare || failed=1
-    CONSOLE_WORKERS=${CONSOLE_WORKERS:-3} npm test --silent || failed=1
+    CONSOLE_WORKERS=${CONSOLE_WORKERS:-2} npm test --silent || failed=1
     return "$failed"
 }
 
@@ -78,11 +93,9 @@ stage_install() { built && PORTOLAN=${PORTOLAN:-$PORTOLAN_BIN} tests/install/run
 # Replays the corpora. The search with libFuzzer is in tests/long.
 stage_fuzz() { built && run_named replay; }
 
-stage_clippy() { cargo clippy --quiet --workspace --all-targets -- -D warnings; }
-
-stage_doc() {
-    RUSTDOCFLAGS="-D warnings" cargo doc --quiet --workspace --no-deps --document-private-items &&
-        cargo test --quiet --workspace --doc | sed -E '/^(running 0 tests|test result: ok\. 0 passed; .*)?$/d'
+# The examples in the code's documentation.
+stage_examples() {
+    cargo test --quiet --workspace --doc | sed -E '/^(running 0 tests|test result: ok\. 0 passed; .*)?$/d'
 }
 
 stage_deny() {
@@ -119,7 +132,7 @@ stage_docs() {
             failed=1
         fi
     done < <(git ls-files -co --exclude-standard '*.rs')
-    for file in tests/run tests/stages.sh tests/long tests/setup tests/fuzz/run .ci/run; do
+    for file in tests/run tests/stages.sh tests/compiler tests/long tests/setup tests/fuzz/run .ci/run; do
         bash -n "$file" || failed=1
     done
     return "$failed"
@@ -131,7 +144,7 @@ skip() {
 
 # Builds, unless this run has done so. Sets PORTOLAN_BIN, and `folders`: the package folder of each test program.
 #
-# The stages start these programs themselves, because `cargo test` would wait for clippy's lock on the target directory.
+# The stages start these programs themselves, because each `cargo test` would wait for the lock on the target directory.
 built() {
     local report=$scratch/build.json program manifest
     [[ -e $report ]] || stage_build
@@ -150,7 +163,7 @@ built() {
 # run_program PATH ARGUMENT...: runs a test program in its package's folder, as cargo does.
 run_program() {
     echo "Running ${1#"$PWD"/}"
-    CARGO_MANIFEST_DIR=${folders[$1]} nice -n "${niceness-0}" env -C "${folders[$1]}" "$@"
+    CARGO_MANIFEST_DIR=${folders[$1]} env -C "${folders[$1]}" "$@"
 }
 
 run_each() {

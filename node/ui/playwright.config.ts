@@ -2,8 +2,9 @@
 import { defineConfig } from '@playwright/test';
 import { execSync } from 'node:child_process';
 
-const chromium =
-  process.env.CHROMIUM ?? execSync('command -v chromium || command -v chromium-browser').toString().trim();
+// The headless shell draws pages like the whole browser, with less processor time.
+const find = 'command -v chromium-headless-shell || command -v chromium || command -v chromium-browser';
+const chromium = process.env.CHROMIUM ?? execSync(find).toString().trim();
 
 const patience = process.env.CI ? 60_000 : 20_000;
 

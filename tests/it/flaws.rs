@@ -52,6 +52,20 @@ pub(crate) fn all_files(dir: &Path, into: &mut Vec<PathBuf>) {
     }
 }
 
+/// The names of all functions in the Rust sources, tests included.
+pub(crate) fn function_names(root: &Path) -> BTreeSet<String> {
+    let mut files = Vec::new();
+    for dir in ["protocol/src", "mesh/src", "node", "simulations/src", "tests/it"] {
+        all_files(&root.join(dir), &mut files);
+    }
+    let mut names = BTreeSet::new();
+    for file in files.iter().filter(|file| file.extension().is_some_and(|end| end == "rs")) {
+        let code = fs::read_to_string(file).unwrap();
+        names.extend(code.split("fn ").skip(1).filter_map(|rest| Some(rest.split_once('(')?.0.to_owned())));
+    }
+    names
+}
+
 /// The published ids of the classes this issue answers for.
 const IDS: &str = "CVE-2019-16097 CVE-2019-16919 CVE-2019-19023 CVE-2022-31666 CVE-2022-31667 CVE-2022-31668 CVE-2022-31669 \
 CVE-2022-31670 CVE-2022-31671 CVE-2024-22278 CVE-2020-29662 CVE-2019-19030 CVE-2020-13794 CVE-2022-46463 CVE-2026-31801 \
@@ -76,11 +90,7 @@ CVE-2026-49254 CVE-2026-22039 CVE-2026-41323";
 fn every_published_flaw_has_its_test_or_its_reason() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let table = fs::read_to_string(root.join("docs/security/flaws.md")).unwrap();
-    let mut sources = Vec::new();
-    for dir in ["protocol/src", "mesh/src", "node", "tests/it"] {
-        all_files(&root.join(dir), &mut sources);
-    }
-    let code: String = sources.iter().map(|file| fs::read_to_string(file).unwrap_or_default()).collect();
+    let functions = function_names(root);
     let mut listed = BTreeSet::new();
     for row in table.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| id")) {
         let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
@@ -89,7 +99,7 @@ fn every_published_flaw_has_its_test_or_its_reason() {
         assert!(!test.is_empty() || reason.len() > 20, "neither test nor reason: {row}");
         for name in test.split(", ").filter(|name| !name.is_empty()) {
             let function = name.trim_matches('`').rsplit("::").next().unwrap();
-            assert!(code.contains(&format!("fn {function}(")), "no test is called {name}");
+            assert!(functions.contains(function), "no test is called {name}");
         }
     }
     let wanted: BTreeSet<String> = IDS.split_whitespace().map(str::to_owned).collect();

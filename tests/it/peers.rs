@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use crate::flaws::all_files;
+use crate::flaws::function_names;
 
 /// What a peer may try, as issue 6 lists it; introductions stand in place of relays.
 const CASES: &str = "no grant, lapsed grant, revoked grant, foreign grant, widened grant, stolen grant or certificate, \
@@ -44,11 +44,7 @@ fn every_way_an_upstream_can_be_evil_has_its_test() {
 fn tested(table: &str) -> BTreeSet<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let table = fs::read_to_string(root.join(table)).unwrap();
-    let mut sources = Vec::new();
-    for dir in ["protocol/src", "mesh/src", "node", "simulations/src", "tests/it"] {
-        all_files(&root.join(dir), &mut sources);
-    }
-    let code: String = sources.iter().map(|file| fs::read_to_string(file).unwrap_or_default()).collect();
+    let functions = function_names(root);
     let mut listed = BTreeSet::new();
     for row in table.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| case")) {
         let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
@@ -60,7 +56,7 @@ fn tested(table: &str) -> BTreeSet<String> {
         assert!(!named(tests).is_empty(), "no test: {row}");
         for name in named(tests).into_iter().chain(named(without)).filter(|name| !name.contains("ExpectedPeer::")) {
             let function = name.rsplit("::").next().unwrap();
-            assert!(code.contains(&format!("fn {function}(")), "no test is called {name}");
+            assert!(functions.contains(function), "no test is called {name}");
         }
     }
     listed
