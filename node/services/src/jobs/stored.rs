@@ -124,8 +124,7 @@ impl State {
     }
 
     /// Removes ended jobs beyond those a kind keeps: the oldest of the project, or else the account, that has the most.
-    /// The highest number stays, so
-    /// that it is not used again.
+    /// The highest number stays, so that it is not used again.
     pub(super) fn prune(&mut self, rules: &JobRules) {
         let summary = |job: &StoredJob| {
             // The node starts the scheduled jobs of all projects under one name.

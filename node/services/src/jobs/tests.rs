@@ -25,6 +25,8 @@ struct Probe {
     failures: u32,
     lines: usize,
     then: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    scope: String,
 }
 
 impl JobKind for Probe {
@@ -285,6 +287,16 @@ async fn one_account_does_not_push_another_out_of_the_history() {
     let bench = Bench::new().await;
     for account in ["ben", "ann", "ann", "ann", "ann"] {
         bench.jobs.run(&bench.host, Probe::default(), Act { actor: account.into(), ..act() }).await.unwrap();
+    }
+    assert_eq!(Vec::from_iter(bench.rows().await.into_keys()), ["probe.run.1", "probe.run.4", "probe.run.5"]);
+}
+
+#[tokio::test]
+async fn the_scheduled_jobs_of_one_project_do_not_push_those_of_another_out() {
+    let bench = Bench::new().await;
+    for scope in ["quiet", "busy", "busy", "busy", "busy"] {
+        let probe = Probe { scope: scope.into(), ..Probe::default() };
+        bench.jobs.run(&bench.host, probe, Act { actor: "portolan".into(), ..act() }).await.unwrap();
     }
     assert_eq!(Vec::from_iter(bench.rows().await.into_keys()), ["probe.run.1", "probe.run.4", "probe.run.5"]);
 }

@@ -28,6 +28,21 @@ async fn a_request_for_a_site_with_an_unreadable_name_is_not_done_here() {
 }
 
 #[tokio::test]
+async fn a_refused_layer_does_not_name_the_denied_image_of_another_project() {
+    let edge = Edge::start().await;
+    edge.open_project("beta").await;
+    let image = edge.push_image("beta/secret", Some("v1"), "secret").await.to_string();
+    let manifest = edge.admin("GET", "/v2/beta/secret/manifests/v1", "", b"").await.json();
+    let blob = manifest["config"]["digest"].as_str().unwrap();
+    let mount = format!("/v2/open/copy/blobs/uploads/?mount={blob}&from=beta/secret");
+    assert_eq!(edge.admin("POST", &mount, "", b"").await.status, 201);
+    assert_eq!(edge.order("PUT", &format!("/mesh/denials/{image}"), json!({ "reason": "A miner" })).await.status, 200);
+    let refused = edge.send("GET", &format!("/v2/open/copy/blobs/{blob}"), "", b"").await;
+    let said = String::from_utf8_lossy(&refused.body);
+    assert!(refused.status == 403 && !said.contains(&image) && !said.contains("miner"), "{refused:?}");
+}
+
+#[tokio::test]
 async fn no_cache_may_keep_what_a_browser_was_told() {
     let edge = Edge::start().await;
     edge.open_project("beta").await;

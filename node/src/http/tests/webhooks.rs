@@ -135,6 +135,25 @@ async fn a_private_address_needs_the_setting_and_no_redirect_or_answer_gets_thro
 }
 
 #[tokio::test]
+async fn the_test_deliveries_of_one_project_leave_room_for_those_of_another() {
+    let edge = Edge::with_team().await;
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (port, _) = receiver(|| 204).await;
+    edge.allow_loopback().await;
+    let stuck = edge.webhook("silent", &format!("http://{}/", silent.local_addr().unwrap()), "push").await + "/test";
+    let hook = json!({ "name": "fine", "url": format!("http://127.0.0.1:{port}/"), "event_types": ["push"] });
+    let of_open = POLICIES.replace("team", "open");
+    let fine = format!("{of_open}/{}/test", number(&edge.order("POST", &of_open, hook).await));
+    let test = async |path: &str| edge.order("POST", path, Value::Null).await;
+    let meanwhile = async {
+        let _held = (silent.accept().await.unwrap(), silent.accept().await.unwrap());
+        assert_eq!(test(&stuck).await.status, 429);
+        assert_eq!(test(&fine).await.json()["delivered"], true);
+    };
+    tokio::join!(test(&stuck), test(&stuck), meanwhile);
+}
+
+#[tokio::test]
 async fn a_receiver_that_never_answers_delays_no_other_and_each_type_arrives() {
     let edge = Edge::with_team().await;
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
