@@ -26,9 +26,10 @@ const X_REQUEST_ID: &str = "x-request-id";
 pub(super) const PORTOLAN_SITE: &str = "portolan-site";
 
 /// What else of a request's headers another site is told.
-pub(super) const TOLD: [&str; 6] = [
+pub(super) const TOLD: [&str; 7] = [
     "content-type",
     "accept",
+    "x-scan-data-type",
     "x-is-resource-name",
     "x-resource-name-in-location",
     "x-accept-vulnerabilities",

@@ -29,6 +29,7 @@ use crate::http::{refusals, surveys};
 use crate::mesh::forward::{ForwardError, ForwardedIdentity, ForwardedRequest};
 use crate::mesh::roster::SiteRoster;
 use crate::policy::Verb;
+use crate::registry::governed::KindSpec;
 use crate::workers::places::WorkSlot;
 
 /// How long a request waits for its turn to ask other sites.
@@ -235,7 +236,8 @@ fn partial(call: &Call) -> Option<(NodeKey, Arc<SiteRoster>)> {
 }
 
 /// Whether the site a request came over may be told of what is in these scopes: an account may be let see more than the site.
-/// What is of no project is for sites that are for all.
+/// What is of no project is for sites that are for all. An ordinary site can't know for whom an authority relays a request,
+/// so whether a request is allowed at all is for [`check`] to decide, which runs before the relay.
 pub(super) fn tells(call: &Call) -> impl Fn(Option<&ScopeId>) -> bool {
     let partial = partial(call);
     move |scope| match &partial {
@@ -245,7 +247,7 @@ pub(super) fn tells(call: &Call) -> impl Fn(Option<&ScopeId>) -> bool {
 }
 
 /// The refusal of a request that is about more than the projects of the site that forwards it.
-pub(super) fn beyond_site() -> Error {
+fn beyond_site() -> Error {
     error::denied("the forwarding site does not hold all projects: use another site")
 }
 
@@ -259,6 +261,10 @@ pub(super) async fn check(call: &Call, matched: &Matched, body: &mut Receiving) 
     };
     let covers_robot =
         |id: &str| id.parse().is_ok_and(|id| knows_robot(id) && call.registry().site_covers_robot(&node, id));
+    let covers_item = |kind: &KindSpec, id: u32| {
+        let project = call.registry().project_of_item(kind, id).flatten();
+        project.is_some_and(|project| tells(call)(Some(&project.scope)))
+    };
     let prefix = call.gate().visible(&call.principal, |directory| directory.robot_prefix());
     let said = if matched.route.places.is_empty() {
         Value::Null
@@ -266,7 +272,7 @@ pub(super) async fn check(call: &Call, matched: &Matched, body: &mut Receiving) 
         // What can't be read may name anything: it names no project of the site's.
         serde_json::from_slice(&body.collect_short(error::MAX_BODY, "a request").await?).unwrap_or_default()
     };
-    let site = Partial { covers: &covers, covers_robot: &covers_robot, prefix };
+    let site = Partial { covers: &covers, covers_robot: &covers_robot, covers_item: &covers_item, prefix };
     site.check(matched, (call.headers(), &call.query()?, &said))
 }
 
@@ -274,6 +280,7 @@ pub(super) async fn check(call: &Call, matched: &Matched, body: &mut Receiving) 
 struct Partial<'s> {
     covers: &'s dyn Fn(&ProjectKey) -> bool,
     covers_robot: &'s dyn Fn(&str) -> bool,
+    covers_item: &'s dyn Fn(&KindSpec, u32) -> bool,
     prefix: String,
 }
 
@@ -283,6 +290,16 @@ impl Partial<'_> {
             Reach::Nothing => return Err(beyond_site()),
             Reach::Everything => return Ok(()),
             Reach::Named => {}
+        }
+        if let Some(kind) = matched.route.scoped_kind {
+            if let Some(id) = matched.param(kind.routes.id_variable()) {
+                let is_covered = id.parse().is_ok_and(|id| (self.covers_item)(kind, id));
+                return if is_covered { Ok(()) } else { Err(error::not_found(kind.noun)) };
+            }
+            let scope = if matched.route.body.is_some() { body["scope"].as_str() } else { query.one("scope")? };
+            if scope != Some("p") {
+                return Err(beyond_site());
+            }
         }
         // What a URL names is told of as what does not exist is.
         let mut named: Vec<ProjectKey> = matched.project(headers)?.into_iter().collect();
@@ -303,7 +320,9 @@ impl Partial<'_> {
         };
         let places = matched.route.places;
         let is_of_site = robot.is_none_or(self.covers_robot) && (places.is_empty() || body.is_object());
-        if is_of_site && places.iter().all(is_covered) { Ok(()) } else { Err(beyond_site()) }
+        // A request that names nothing has been compared with nothing.
+        let names_any = !named.is_empty() || robot.is_some() || !places.is_empty();
+        if names_any && is_of_site && places.iter().all(is_covered) { Ok(()) } else { Err(beyond_site()) }
     }
 
     /// The project that a parameter is about.

@@ -38,6 +38,7 @@ fn asked(
     let pairs = route.params.iter().map(|param| {
         let (name, id) = of(param.name);
         let value = match (param.names, param.holds) {
+            _ if param.name == "scope" => "p".to_owned(),
             (Names::Nothing, _) => "1".to_owned(),
             (Names::Project, Holds::Number) => id.to_string(),
             (Names::Project, _) => name.to_owned(),
@@ -47,7 +48,7 @@ fn asked(
         format!("{}={value}", param.name)
     });
     let text = pairs.collect::<Vec<_>>().join("&");
-    let mut body = json!({});
+    let mut body = json!({ "scope": if route.scoped_kind.is_some() { json!("p") } else { json!({}) } });
     for at in route.places {
         let project = place.filter(|(odd, _)| odd == at).map_or(OURS, |(_, project)| project);
         set(&mut body, at, project.0);
@@ -59,7 +60,8 @@ fn asked(
 fn answered(route: &Route, target: &str, text: &str, body: &Value) -> u16 {
     let matched = route_of(&route.method.parse::<Method>().unwrap(), target).unwrap();
     assert_eq!(matched.route.operation, route.operation, "{target}");
-    let site = Partial { covers: &covers, covers_robot: &|id| id == "1", prefix: "robot$".into() };
+    let (covers_robot, covers_item) = (&|id: &str| id == "1", &|_: &KindSpec, id| id == 1);
+    let site = Partial { covers: &covers, covers_robot, covers_item, prefix: "robot$".into() };
     let query = Query::parse(Some(text)).unwrap();
     site.check(&matched, (&HeaderMap::new(), &query, body)).map_or_else(|error| error.status().as_u16(), |()| 200)
 }
@@ -163,6 +165,29 @@ fn a_site_may_forward_every_operation_on_what_its_projects_own() {
         let is_its = |route: &&Route| route.path == spec.routes.collection() || route.path == spec.routes.path;
         for route in table::all().iter().filter(is_its) {
             assert_eq!(route.reach(), Reach::Named, "{} {}", route.method, route.path);
+        }
+    }
+}
+
+/// The handlers can't decide this: an authority may relay the request to a site that does not know who asked.
+#[test]
+fn a_site_asks_for_no_item_of_another_project_or_of_the_system() {
+    for (route, kind) in table::all().iter().filter_map(|route| Some((route, route.scoped_kind?))) {
+        let (variable, path) = (format!("{{{}}}", kind.routes.id_variable()), format!("{PREFIX}{}", route.path));
+        if path.contains(&variable) {
+            let of = |id| answered(route, &path.replace(&variable, id), "", &json!({}));
+            assert_eq!(["1", "2"].map(of), [200, 404], "{} {path}", route.method);
+        } else {
+            let of = |scope| {
+                answered(
+                    route,
+                    &path,
+                    &format!("scope={scope}&project_id=1"),
+                    &json!({ "scope": scope, "project_id": 1 }),
+                )
+            };
+            assert_eq!(["p", "g"].map(of), [200, 403], "{} {path}", route.method);
+            assert_eq!(answered(route, &path, "scope=p", &json!({ "scope": "p" })), 403, "{} {path}", route.method);
         }
     }
 }

@@ -42,7 +42,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .lists(of::<VulnerabilityItem>).with(&SEARCH);
     "exportScanData" => export::create(ask).await,
         post("/export/cve", "scan data export", Handler, "Prepares an export of one project's findings. Needs `export-cve:create` there.")
-            .takes(of::<ScanDataExportRequest>, &["projects/*"]).gives(of::<ScanDataExportJob>).of_named();
+            .takes(of::<ScanDataExportRequest>, &["projects/*"]).gives(of::<ScanDataExportJob>);
     "getScanDataExportExecutionList" => export::list(ask),
         get("/export/cve/executions", "scan data export", LoggedIn, "The caller's exports at this site.")
             .gives(of::<ScanDataExportExecutionList>);

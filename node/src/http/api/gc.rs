@@ -61,7 +61,12 @@ fn run(ask: &Ask<'_>) -> Result<(JobInfo, JobLog), Error> {
 
 fn history(ask: &Ask<'_>) -> Result<Response, Error> {
     let runs = ask.call.registry().gc_runs(ask.system()?);
-    let page = sorted::page(&ask.list()?, runs.iter().map(shown), |run, key| match key {
+    list_runs(ask, runs.iter().map(shown))
+}
+
+/// Answers with the page of runs that the request asks for.
+pub(super) fn list_runs(ask: &Ask<'_>, runs: impl Iterator<Item = ExecHistory>) -> Result<Response, Error> {
+    let page = sorted::page(&ask.list()?, runs, |run, key| match key {
         "id" => Some(Field::Number(run.id)),
         "status" | "job_status" => Some(Field::Text(&run.job_status)),
         "trigger" | "job_kind" => Some(Field::Text(&run.job_kind)),

@@ -6,7 +6,7 @@ use super::ask::{Ask, refused_by_system};
 use super::paged::{Page, Paged};
 use super::q::{self, Field, Filter, ListQuery};
 use super::route::{self, Listing, NO_PROJECT, Names, Need, PREFIX, Param, Places, ProjectKey, Route, RouteSpec, of};
-use super::{elsewhere, error, sorted};
+use super::{error, sorted};
 use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::Verb;
@@ -29,8 +29,7 @@ impl KindVisitor for KindTable {
         let KindSpec { access, routes, .. } = K::SPEC;
         let (collection, item, tag) = (routes.collection(), routes.path, routes.tag);
         let need = |verb| need(*access, verb);
-        // The handlers hold a forwarding site to its projects: see `place_permit` and `item_permit`.
-        let read = |route: RouteSpec| if chooses_scope(K::SPEC) { route.of_named() } else { route };
+        let read = |route: RouteSpec| if chooses_scope(K::SPEC) { route.of_scoped_kind(K::SPEC) } else { route };
         let write =
             |route: RouteSpec| if *access == KindAccess::Administrator { route.of_all_sites() } else { read(route) };
         let mut params: Vec<_> = routes.filters.iter().map(|name| Param::text(name, Names::Nothing)).collect();
@@ -102,8 +101,7 @@ fn place_permit(
 ) -> Result<GovernedPermit, Error> {
     let project = match scope {
         _ if !chooses_scope(spec) => ask.matched.project(ask.call.headers())?,
-        (Some("g"), _) if elsewhere::tells(ask.call)(None) => None,
-        (Some("g"), _) => return Err(elsewhere::beyond_site()),
+        (Some("g"), _) => None,
         (Some("p"), Some(id @ 1..)) => Some(ProjectKey::Id(id)),
         (Some("p"), _) => return Err(error::bad_request("scope p needs a project_id")),
         _ => return Err(error::bad_request("scope must be g for the system or p for a project")),
@@ -111,8 +109,7 @@ fn place_permit(
     permit(ask, spec, verb, project.as_ref())
 }
 
-/// The id in the path, and the permit for that item. An item that the caller or a forwarding site may not see is
-/// answered like an absent one.
+/// The id in the path, and the permit for that item. An item that the caller may not see is answered like an absent one.
 pub(super) fn item_permit(ask: &Ask<'_>, spec: &KindSpec, verb: Verb) -> Result<(u32, GovernedPermit), Error> {
     let absent = || error::not_found(spec.noun);
     let variable = spec.routes.id_variable();
@@ -123,9 +120,7 @@ pub(super) fn item_permit(ask: &Ask<'_>, spec: &KindSpec, verb: Verb) -> Result<
     if !chooses_scope(spec) {
         return Ok((id, place_permit(ask, spec, verb, (None, None))?));
     }
-    let tells = elsewhere::tells(ask.call);
-    let project = ask.call.registry().project_of_item(spec, id);
-    let Some(project) = project.filter(|project| tells(project.as_ref().map(|project| &project.scope))) else {
+    let Some(project) = ask.call.registry().project_of_item(spec, id) else {
         return ask.logged_in().and_then(|_| Err(absent()));
     };
     let project = project.map(|project| ProjectKey::Id(project.settings.id.into()));

@@ -14,6 +14,7 @@ use crate::http::Response;
 use crate::http::error::Error;
 pub(crate) use crate::policy::ProjectKey;
 use crate::policy::{Permission, Resource, Verb};
+use crate::registry::governed::KindSpec;
 
 /// What all paths begin with.
 pub(crate) const PREFIX: &str = "/api/v2.0";
@@ -210,6 +211,8 @@ pub(crate) struct RouteSpec {
     /// Where the body names projects.
     pub(crate) places: Places,
     reach: Option<Reach>,
+    /// The governed kind of the route, if each of its items belongs either to a project or to the system.
+    pub(crate) scoped_kind: Option<&'static KindSpec>,
     pub(crate) answer: Answer,
     /// Whether all went well is 201 with `Location`, not 200.
     pub(crate) created: bool,
@@ -240,6 +243,7 @@ macro_rules! methods {
                     body: None,
                     places: NO_PROJECT,
                     reach: None,
+                    scoped_kind: None,
                     answer: Answer::Empty,
                     created: false,
                     accepted: false,
@@ -286,6 +290,12 @@ impl RouteSpec {
     pub(crate) const fn of_named(mut self) -> Self {
         self.reach = Some(Reach::Named);
         self
+    }
+
+    /// Speaks of the project of the item in its path, or else of the one that `scope` and `project_id` name.
+    pub(crate) const fn of_scoped_kind(mut self, kind: &'static KindSpec) -> Self {
+        self.scoped_kind = Some(kind);
+        self.of_named()
     }
 
     /// What a site that is not for all projects may hand on. What the table does not say otherwise it may not.

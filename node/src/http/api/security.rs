@@ -4,7 +4,7 @@ use protocol::{Digest, Tag};
 use wire::security::{DenialReq, DeniedDigest, GateDryRun, HeldTagInfo, ImageAdmission};
 
 use super::ask::Ask;
-use super::content::{reference, repository};
+use super::content::{flag, reference, repository};
 use super::error;
 use super::paged::Page;
 use super::route::Need::Administrator;
@@ -47,7 +47,7 @@ async fn admission(ask: &Ask<'_>) -> Result<Response, Error> {
 async fn dry_run(ask: &Ask<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let given = |name| Ok::<_, Error>(query.one(name)?.filter(|text| !text.is_empty()));
-    let only_here = given("only_here")?.and_then(super::q::flag).unwrap_or(false);
+    let only_here = flag(ask, "only_here", false)?;
     let query = DryRunQuery { gate: given("gate")?, after: given("after")?, only_here };
     Ask::json(&ask.call.registry().dry_run(ask.project()?, &ask.sight(), query).await?)
 }

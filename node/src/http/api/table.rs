@@ -216,7 +216,7 @@ const LISTED: &[Route] = routes! { |ask|
         delete("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/labels/{label_id}", "artifact", project(R::ArtifactLabel, Delete), "Takes a label off an artifact.");
     "listUsers" => people::list(ask),
         get("/users", "user", system(R::User, List), "Accounts.")
-            .lists(of::<UserResp>);
+            .lists(of::<UserResp>).with(&[Param::text("username", Names::Nothing), Param::text("email", Names::Nothing)]);
     "createUser" => people::create(ask).await,
         post("/users", "user", Handler, "Creates an account. Needs an administrator unless self-registration is on.")
             .takes(of::<UserCreationReq>, NO_PROJECT).creates().of_all_sites();

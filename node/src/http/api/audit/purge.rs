@@ -30,9 +30,7 @@ const UNCHANGED: &str = "299 - \"schedule.type is missing: nothing was changed\"
 const HERE: &str = "/api/v2.0/system/purgeaudit";
 
 pub(in crate::http::api) fn get_purge_history(ask: &Ask<'_>) -> Result<Response, Error> {
-    let list = ask.list()?;
-    let runs = ask.call.registry().purges(ask.system()?);
-    list.page.of(runs.iter().map(job)).respond(&ask.call.head.uri)
+    super::super::gc::list_runs(ask, ask.call.registry().purges(ask.system()?).iter().map(job))
 }
 
 pub(in crate::http::api) fn get_purge_job(ask: &Ask<'_>) -> Result<Response, Error> {

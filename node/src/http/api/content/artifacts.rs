@@ -10,9 +10,9 @@ use protocol::{Reference, RepositoryName, Timestamp};
 use super::{flag, lists, reference, repository, show};
 use crate::http::Response;
 use crate::http::api::ask::Ask;
-use crate::http::api::error;
 use crate::http::api::model::content::LabelReq;
 use crate::http::api::q::{Field, Filter, ListQuery, Pattern, SortKey};
+use crate::http::api::{error, sorted};
 use crate::http::body::Body;
 use crate::http::error::Error;
 use crate::http::surveys;
@@ -323,21 +323,21 @@ fn parse(text: &str) -> Option<(RepositoryName, Reference)> {
 pub(in crate::http::api) async fn accessories(ask: &Ask<'_>) -> Result<Response, Error> {
     let (list, name) = (ask.list()?, repository(ask)?);
     let size = usize::try_from(list.page.size).unwrap_or(usize::MAX);
-    let page = list.filter.is_empty().then_some((list.page.number, size));
+    let page = (list.filter.is_empty() && list.sort.is_empty()).then_some((list.page.number, size));
     let (subject, found) = ask.call.registry().accessories(ask.project()?, &name, &reference(ask)?, page).await?;
     let all = found.items.iter().map(|view| show::accessory(name.as_str(), &subject, view));
     if page.is_some() {
         return lists::respond(ask, list.page, all.collect(), found.total);
     }
-    let wanted = all.filter(|one| {
-        list.filter.matches(|key| match key {
-            "digest" | "Digest" => Some(Field::Text(&one.digest)),
-            "type" | "Type" => Some(Field::Text(&one.kind)),
-            "id" => Some(Field::Number(one.id)),
-            _ => None,
-        })
+    let page = sorted::page(&list, all, |one, key| match key {
+        "digest" | "Digest" => Some(Field::Text(&one.digest)),
+        "type" | "Type" => Some(Field::Text(&one.kind)),
+        "id" => Some(Field::Number(one.id)),
+        "size" => Some(Field::Number(one.size)),
+        "creation_time" => one.creation_time.timestamp().map(Field::at),
+        _ => None,
     });
-    list.page.of(wanted).respond(&ask.call.head.uri)
+    page.respond(&ask.call.head.uri)
 }
 
 /// Says of what an artifact has beyond its manifest.

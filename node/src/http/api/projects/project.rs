@@ -69,6 +69,8 @@ fn compare(keys: &[SortKey], a: &ProjectEntry, b: &ProjectEntry) -> Ordering {
 pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     no_token(ask)?;
     let (asked, query, sight) = (ask.list()?, ask.call.query()?, ask.sight());
+    // The details cost little here, so they are always given.
+    crate::http::api::content::flag(ask, "with_detail", true)?;
     let part = query.one("name")?.unwrap_or_default().to_lowercase();
     let owner = query.one("owner")?.filter(|owner| !owner.is_empty());
     let public = match query.one("public")? {

@@ -132,6 +132,7 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
         }
         ("name" | "groupname" | "group_name" | "entityname", _) => text(&["vault", "hidden", "crew"]),
         ("username", _) => text(&["insider"]),
+        ("email", _) => text(&["hidden.example"]),
         ("owner", _) => text(&["admin"]),
         ("tag", _) => text(&["v1"]),
         ("reference", _) => text(&["project"]),
@@ -430,4 +431,20 @@ async fn every_list_that_offers_a_filter_reads_it() {
     let grants = "/mesh/projects/vault/grants?q=entity_name%3Dpartner";
     let grants = world.edge.order("GET", grants, Value::Null).await.json();
     assert_eq!((grants.as_array().unwrap().len(), &grants[0]["repository"]), (1, &json!("seen/**")));
+}
+
+#[tokio::test]
+async fn every_route_that_offers_a_flag_reads_it() {
+    let world = World::new().await;
+    let mut ignored = Vec::new();
+    for route in table::all() {
+        for flag in route.params.iter().chain(&route.last_param).filter(|param| param.holds == Holds::Flag) {
+            let mut asking = askings_of(route, &world).remove(0);
+            asking.target += &format!("{}{}=banana", if asking.target.contains('?') { '&' } else { '?' }, flag.name);
+            if world.order(&asking).await.0 < 400 {
+                ignored.push((route.operation, flag.name));
+            }
+        }
+    }
+    assert_eq!(ignored, []);
 }
