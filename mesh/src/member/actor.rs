@@ -772,6 +772,8 @@ impl Actor {
         }
     }
 
+    /// Follows a change of trust, and closes the links of sites that are no longer admitted. A revocation is an urgent
+    /// record, so it is broadcast ahead of all others; a site that was away gets it by reconciliation.
     fn renew_roster(&mut self, now: Duration) {
         let roster = self.carrier.store.roster();
         if Arc::ptr_eq(&roster, &self.roster) {

@@ -77,7 +77,7 @@ pub(super) enum Project {
         /// Allow anyone to pull.
         #[arg(long)]
         public: bool,
-        /// Accept an index even if some of its manifests are missing.
+        /// Accept images and indexes even if some of their layers or manifests are missing.
         #[arg(long)]
         sparse: bool,
         /// Storage limit, such as 10GiB, or none for no limit.
@@ -98,7 +98,7 @@ pub(super) enum Project {
         /// Whether anyone may pull.
         #[arg(long, value_name = "BOOL")]
         public: Option<bool>,
-        /// Whether to accept an index even if some of its manifests are missing.
+        /// Whether to accept images and indexes even if some of their layers or manifests are missing.
         #[arg(long, value_name = "BOOL")]
         sparse: Option<bool>,
         /// Replace the project's upstreams. They are tried in the given order.

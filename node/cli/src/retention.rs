@@ -40,7 +40,7 @@ pub(crate) fn commands() -> [Command; 4] {
         Arg::new(ID).value_name("RUN").value_parser(value_parser!(u64)).help("Number of the run. Default: the last");
     [
         Command::new(DRY_RUN)
-            .about("Show each tag with the rule that keeps it, or that none does")
+            .about("Show which tags a run would keep or delete, and by which rule")
             .args([repository, only]),
         Command::new(RUN).about("Delete the images that no rule keeps, at all sites, and wait for the end"),
         Command::new(RUNS).about("List the runs at this site"),

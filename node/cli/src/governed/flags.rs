@@ -25,7 +25,8 @@ const MAX_TEXT: u64 = 1 << 20;
 /// The command of a kind, with its subcommands.
 pub(super) fn command(spec: &KindSpec, commands: &KindCommands, in_project: bool) -> Command {
     let (word, routes) = (commands.word, &spec.routes);
-    let name = || Arg::new(NAME).value_name("NAME").required(true).help(format!("Name of the {word}"));
+    let noun = if spec.noun.contains(' ') { spec.noun } else { word };
+    let name = || Arg::new(NAME).value_name("NAME").required(true).help(format!("Name of the {noun}"));
     let verb =
         |verb: &'static str, (_, summary): OperationSpec| Command::new(verb).about(summary.trim_end_matches('.'));
     let rename = option(RENAME, "NAME").help("New name");

@@ -177,6 +177,8 @@ impl Home {
         Ok(home)
     }
 
+    /// Lists the sessions of an earlier process again, unless they have expired or their file is too short, and removes all
+    /// other files. The bytes are checked when a session is used.
     fn recover(&self) -> io::Result<()> {
         let files: HashMap<String, u64> = self
             .fs

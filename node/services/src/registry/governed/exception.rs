@@ -123,7 +123,11 @@ impl GovernedResource for ExceptionKind {
                 FieldSpec::new("cve", Text("ID"), "The vulnerability, for the rule finding"),
                 FieldSpec::new("package", Text("NAME"), "Only in this package"),
                 FieldSpec::new("digest", Text("DIGEST"), "Only this image. Required for unsigned and unscanned"),
-                FieldSpec::new("floor", Switch, "Also for the gates of the whole mesh. For system administrators"),
+                FieldSpec::new(
+                    "floor",
+                    Switch,
+                    "Also apply it to the gates of the whole mesh. For system administrators",
+                ),
             ],
             sends_whole: false,
             presets: None,
@@ -131,6 +135,7 @@ impl GovernedResource for ExceptionKind {
         }),
         example: r#"{"name": "example-exception", "cve": "CVE-2026-1", "repository": "example/*", "until": "30d", "reason": "Not reachable"}"#,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
     type Item = GateException;

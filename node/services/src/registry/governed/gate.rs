@@ -193,6 +193,7 @@ impl GovernedResource for GateKind {
         }),
         example: r#"{"name": "example-gate", "description": "For releases", "mode": "off", "severity": "critical", "grace": "14d"}"#,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
     type Item = PullGate;

@@ -100,6 +100,7 @@ impl GovernedResource for ImmutableRuleKind {
         }),
         example: r#"{"name": "example-immutable", "tags": ["example-release-*"]}"#,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
     type Item = ImmutableRule;

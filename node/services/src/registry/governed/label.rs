@@ -55,6 +55,7 @@ impl GovernedResource for LabelKind {
         }),
         example: r##"{"name": "example-label", "color": "#FF0000", "description": "Handle with care"}"##,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
     type Item = Label;

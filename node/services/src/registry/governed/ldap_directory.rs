@@ -110,6 +110,7 @@ impl GovernedResource for LdapDirectoryKind {
         example: r#"{"name": "example-directory", "servers": ["ldaps://ldap.example"], "base_dn": "dc=example",
             "bind_dn": "cn=reader,dc=example", "bind_password": "example-secret", "disabled": true}"#,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = Some(SecretRules {
         purpose: Authenticator::SEARCH_PASSWORD,
         created: |directory| directory.created,

@@ -103,7 +103,7 @@ pub trait GovernedResource: Sized + 'static {
     /// line.
     const SECRET: Option<SecretRules<Self>>;
     /// Whether an item can name any project and act on its images. A robot then needs rights in all projects too.
-    const REACHES_ALL_PROJECTS: bool = false;
+    const REACHES_ALL_PROJECTS: bool;
     /// Whether an update that changes nothing is written and audited all the same. An update of the secret alone never
     /// writes a record.
     const WRITES_UNCHANGED: bool = true;

@@ -102,6 +102,7 @@ impl GovernedResource for OidcProviderKind {
         example: r#"{"name": "example-provider", "issuer": "https://login.example", "client_id": "portolan",
             "client_secret": "example-secret", "disabled": true}"#,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = Some(Self::SECRET_RULES);
     const WRITES_UNCHANGED: bool = false;
 

@@ -159,6 +159,7 @@ impl GovernedResource for PolicyKind {
         }),
         example: r#"{"name": "example-policy", "description": "For releases", "disabled": true, "tags": ["v*"], "newest": 3}"#,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
     const WRITES_UNCHANGED: bool = false;
     const ADMINISTRATORS_ONLY: Option<&'static str> = Some("it spends the disks and lines of other sites");

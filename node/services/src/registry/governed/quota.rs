@@ -57,6 +57,7 @@ impl GovernedResource for QuotaKind {
         commands: None,
         example: r#"{"hard": {"storage": 1073741824}}"#,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
     type Item = ProjectQuota;

@@ -138,7 +138,10 @@ impl GovernedResource for RetentionRuleKind {
             tag: "Retention",
             filters: &["name"],
             list: ("listRetentionRules", "List the retention rules."),
-            create: Some(("createRetentionRule", "Keep images. In its repositories, runs delete what no rule keeps.")),
+            create: Some((
+                "createRetentionRule",
+                "Create a rule for which images to keep. In its repositories, a run deletes what no rule keeps.",
+            )),
             get: ("getRetentionRule", "Show a retention rule."),
             update: ("updateRetentionRule", "Change a retention rule."),
             delete: Some(("deleteRetentionRule", "Delete a retention rule.")),
@@ -182,6 +185,7 @@ impl GovernedResource for RetentionRuleKind {
         }),
         example: r#"{"name": "example-retention", "repositories": ["example-builds"], "newest": 10}"#,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
     type Item = RetentionRule;

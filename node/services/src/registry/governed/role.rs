@@ -55,6 +55,7 @@ impl GovernedResource for RoleKind {
         }),
         example: r#"{"name": "example-role", "permissions": [{"resource": "tag", "action": "list"}]}"#,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
     type Item = NamedRole;

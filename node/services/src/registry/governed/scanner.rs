@@ -115,6 +115,7 @@ impl GovernedResource for ScannerKind {
         example: r#"{"name": "example-scanner", "url": "https://scanner.example", "disabled": true,
             "auth": "Bearer", "access_credential": "example-secret"}"#,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = Some(SecretRules {
         purpose: "scanner-credential",
         created: |scanner| scanner.created,

@@ -115,6 +115,7 @@ impl GovernedResource for TrustEntryKind {
         }),
         example: r#"{"name": "example-signer", "description": "Signs releases", "material": "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n-----END PUBLIC KEY-----"}"#,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
     type Item = TrustEntry;

@@ -104,6 +104,7 @@ impl GovernedResource for UpstreamKind {
         example: r#"{"name": "example-upstream", "type": "harbor", "url": "https://registry.example",
             "credential": {"access_key": "deck", "access_secret": "example-secret"}}"#,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = Some(SecretRules {
         purpose: "upstream-login",
         created: |upstream| upstream.created,

@@ -71,7 +71,7 @@ const FIELDS: &[FieldSpec] = &[
     FieldSpec::new(
         "site",
         Text("SITE"),
-        "The site that sends; \"\" for the one that created it, * for each its own events",
+        "The site that sends; \"\" for the one that created it. With *, each site sends its own events",
     )
     .flag("sent-by"),
     FieldSpec::new("insecure", Switch, "Do not verify the receiver's certificate. Changing it removes the secrets"),
@@ -114,6 +114,7 @@ impl GovernedResource for WebhookKind {
         example: r#"{"name": "example-webhook", "url": "https://hook.example/in", "enabled": false,
             "event_types": ["PUSH_ARTIFACT"], "auth_header": "example-secret"}"#,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = Some(SecretRules {
         purpose: "webhook-secrets",
         created: |hook| hook.created,

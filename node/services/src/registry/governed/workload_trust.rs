@@ -70,6 +70,7 @@ impl GovernedResource for WorkloadTrustKind {
         example: r#"{"name": "example-workload", "issuer": "https://ci.example", "audience": "registry.example",
             "claims": ["repository_id=7"], "robot": "ci", "disabled": true}"#,
     };
+    const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
     const WRITES_UNCHANGED: bool = false;
 

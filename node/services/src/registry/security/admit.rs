@@ -1,4 +1,5 @@
-//! The one place where a gate or a denial stops bytes: manifests, blobs, mounts and copies all ask here. State: hints.
+//! The one place where a gate or a denial stops bytes: `read_manifest` calls `admit_manifest`, `read_blob` and mounts
+//! call `admit_blob`, and copies call `admit_copy`. State: hints.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;

@@ -113,7 +113,7 @@ impl Writing<'_> {
         Ok(record.is_some_and(|record| heads.contains(record)))
     }
 
-    /// See [`crate::meta::MetaStore::take_in`].
+    /// See [`crate::meta::MetaStore::take_in`]. A revocation among the records changes trust in the same transaction.
     pub(super) fn take_in(&mut self, heard: &[StoredRecord], due: Timestamp) -> Result<Taken, Failure> {
         let mut taken = Taken::default();
         let mut rest: Vec<&StoredRecord> = heard.iter().collect();

@@ -29,7 +29,7 @@ pub(super) const FIELDS: &[FieldSpec] = &[
         .flag("pushed-within"),
     FieldSpec::new("pulled_within", Period, "Only repositories pulled at the site within this time, such as 14d")
         .flag("pulled-within"),
-    FieldSpec::new("newest", Count, "Only so many of the selected images of each repository, the last pushed first"),
+    FieldSpec::new("newest", Count, "Only this number of the most recently pushed matching images of each repository"),
     FieldSpec::new(
         "sites",
         Set("SELECTOR"),
