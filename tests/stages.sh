@@ -3,7 +3,7 @@
 # A stage is a function `stage_NAME`, named in `stages`, `limits` and `everything`. It fails by its status, and counts as
 # skipped when it adds a line to the file $PORTOLAN_SKIPPED. All stages of a run share the folder $scratch.
 
-stages=(setup fmt docs deny build lint test conformance clients harbor install fuzz console manual simulate examples)
+stages=(setup fmt docs deny build lint conformance clients harbor install test fuzz console manual simulate examples)
 
 # Seconds after which a stage counts as hung. Those of simulate and examples allow for their low priority.
 declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=2400 [test]=3000 [conformance]=1200 [clients]=1500
@@ -19,7 +19,7 @@ everything() {
     in_background 19 simulate examples
     # These have networks of their own, so they can't take the ports of the stories.
     in_background 0 console manual
-    in_order test conformance clients harbor install fuzz
+    in_order conformance clients harbor install test fuzz
     wait
 }
 
@@ -52,7 +52,7 @@ stage_simulate() {
     ((${#programs[@]})) && run_each "${programs[@]}"
 }
 
-# Every other test program, less the stories that the next three stages pick by name.
+# Every other test program, less the stories that other stages pick by name.
 stage_test() {
     built || return 1
     local failed=0 program others=()
