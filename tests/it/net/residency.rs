@@ -72,6 +72,15 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
         inside.get(target).expect(200);
         is_refused(target, &outside.send("GET", target, &[("Portolan-Site", "paris")], b""));
     }
+    for target in ["findings", "dry-run"]
+        .map(|end| format!("mesh/projects/library/{end}"))
+        .into_iter()
+        .chain(["security/vul".into()])
+    {
+        let refused =
+            outside.send("GET", &format!("/api/v2.0/{target}"), &[("Portolan-Site", "paris")], b"").expect(403);
+        assert!(refused.text().contains("region"), "{target}");
+    }
     let search = "/api/v2.0/mesh/search?q=type:image";
     inside.get(search).expect(200);
     outside.send("GET", search, &[("Portolan-Site", "paris")], b"").expect(403);

@@ -42,9 +42,6 @@ pub use lasting::CheckedCaller;
 /// The audience of our tokens, and the `service` of the challenge.
 pub const SERVICE: &str = "portolan";
 
-/// How robots' names begin unless it is set otherwise.
-pub const ROBOT_PREFIX: &str = "robot$";
-
 /// Minutes after which an unused session of a browser is over, unless it is set otherwise.
 const SESSION_MINUTES: i64 = 60;
 
@@ -444,7 +441,9 @@ impl Authenticator {
     ) -> Result<(), AuthError> {
         let name = self.parts.directory.read(|book| book.user_by_id(user).map(|user| Arc::clone(&user.name)));
         let name = name.ok_or(AuthError::Invalid)?;
-        self.by_password(&name, password, party).await.map(drop)
+        // Under some prefixes a robot has the same name.
+        let found = self.by_password(&name, password, party).await?;
+        if found.kind() == PrincipalKind::User(user) { Ok(()) } else { Err(AuthError::Invalid) }
     }
 
     /// Whether this is a person's password now: asked by who sets another for them. Failures are not counted.
@@ -535,7 +534,7 @@ pub(super) fn live_robot(book: &DirectorySnapshot, id: u32, now: Timestamp) -> O
 /// How robots' names begin.
 #[must_use]
 pub fn robot_prefix(book: &DirectorySnapshot) -> String {
-    book.configured_text("robot_name_prefix").filter(|text| !text.is_empty()).unwrap_or_else(|| ROBOT_PREFIX.into())
+    book.robot_prefix()
 }
 
 /// The name by which a robot logs in: `robot$name`, or `robot$project+name` for one of a project.

@@ -72,6 +72,8 @@ pub struct DirectoryDraft<'b> {
     writes: Vec<Write>,
     local: BTreeMap<String, Option<Vec<u8>>>,
     given: BTreeMap<IdOf, u32>,
+    /// How many new ids the change has.
+    pub(super) ids_taken: u32,
     tell: Vec<EventDetail>,
 }
 
@@ -87,7 +89,15 @@ pub(super) struct Told<'a, T> {
 
 impl<'b> DirectoryDraft<'b> {
     pub(super) const fn new(book: &'b DirectorySnapshot, now: Timestamp) -> Self {
-        Self { book, now, writes: Vec::new(), local: BTreeMap::new(), given: BTreeMap::new(), tell: Vec::new() }
+        Self {
+            book,
+            now,
+            writes: Vec::new(),
+            local: BTreeMap::new(),
+            given: BTreeMap::new(),
+            ids_taken: 0,
+            tell: Vec::new(),
+        }
     }
 
     /// The change; `None` when nothing is to be done.
@@ -109,6 +119,7 @@ impl<'b> DirectoryDraft<'b> {
         let none = || DirectoryError::Refused("this site has used up its ids for this kind of object".into());
         let id = next.filter(|id| block.contains(*id)).ok_or_else(none)?;
         self.given.insert(of, id);
+        self.ids_taken += 1;
         Ok(id)
     }
 

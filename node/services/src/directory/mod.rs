@@ -15,6 +15,7 @@ pub mod dn;
 mod draft;
 mod entry;
 mod expression;
+mod id_shares;
 mod labelled;
 mod linking;
 mod login_at;
@@ -59,6 +60,7 @@ use current::CurrentSnapshot;
 pub use draft::{DirectoryDraft, IdOf};
 pub use entry::{GroupEntry, LabelEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
 pub use expression::Expression;
+pub use id_shares::ROBOT_PREFIX;
 pub use labelled::{Labelled, MAX_IN_PROJECT, MAX_ON_ONE};
 pub use linking::AccountLink;
 pub use login_at::SiteSelector;
@@ -120,6 +122,9 @@ pub enum DirectoryError {
     /// Others changed it again and again meanwhile.
     #[error("another change was made at the same time: try again")]
     Contended,
+    /// The caller has taken its share of ids.
+    #[error("you have created {} objects today: try again tomorrow, or ask an administrator", id_shares::IDS_A_DAY)]
+    IdShareUsed,
     /// The store.
     #[error(transparent)]
     Meta(#[from] MetaError),
@@ -132,6 +137,7 @@ pub struct Directory {
     book: CurrentSnapshot,
     /// One change at a time: they would only make each other decide again.
     turn: tokio::sync::Mutex<()>,
+    id_shares: id_shares::IdShares,
     scope: TaskScope,
 }
 
@@ -155,7 +161,8 @@ impl Directory {
                 book.given_out(of, postcard::from_bytes(&bytes).map_err(|_| damaged(&of.local()))?);
             }
         }
-        let this = Arc::new(Self { store, book: CurrentSnapshot::new(book), turn: tokio::sync::Mutex::new(()), scope });
+        let (turn, id_shares) = Default::default();
+        let this = Arc::new(Self { store, book: CurrentSnapshot::new(book), turn, id_shares, scope });
         this.refresh().await?;
         Ok(this)
     }
@@ -221,10 +228,17 @@ impl Directory {
         decide: impl Fn(&mut DirectoryDraft<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
         let _turn = self.turn.lock().await;
+        let mut charged = 0;
         for _ in 0..TRIES {
             let (value, amend) = self.read(|book| {
                 let mut draft = DirectoryDraft::new(book, act.at);
                 let value = decide(&mut draft)?;
+                if draft.ids_taken > charged
+                    && let Some(party) = book.party_of_act(act)
+                {
+                    self.charge_ids(party, act.at, draft.ids_taken - charged)?;
+                    charged = draft.ids_taken;
+                }
                 Ok::<_, E>((value, draft.amend(self.store.due(), act.clone())))
             })?;
             let Some(amend) = amend else { return Ok(value) };

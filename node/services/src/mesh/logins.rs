@@ -4,10 +4,14 @@
 use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
+use ground::workers::TaskScope;
+use ground::workers::places::WorkSlot;
 use mesh::link::Exchange;
 use mesh::ports::PortFuture;
 use protocol::identity::NodeKey;
+use protocol::seam::Clock;
 
 use super::site::Site;
 
@@ -32,23 +36,55 @@ impl Site {
         self.neighbours(|node| roster.administers(node)).await
     }
 
-    /// Sends a question to an authority, and waits for the answer without a time limit.
+    /// Sends a question to an authority in the exchange with this head. The authority goes on when the client hangs up, so
+    /// the client's place stays taken until the answer, or until the turn's patience ends.
     ///
     /// # Errors
     /// What went wrong with the link. A site of version 0.2 closes the exchange.
-    pub async fn ask_about_login(&self, authority: NodeKey, question: Vec<u8>) -> io::Result<Vec<u8>> {
-        self.ask_under(HEAD, authority, question).await
+    pub(crate) async fn ask_about_login(
+        &self,
+        (authority, head): (NodeKey, &'static [u8]),
+        question: Vec<u8>,
+        turn: &LoginTurn,
+    ) -> io::Result<Vec<u8>> {
+        let member = Arc::clone(self.member().ok_or(io::ErrorKind::NotConnected)?);
+        let exchange = async move {
+            let (mut send, mut recv) = member.open(authority, head).await?;
+            recv.allow(2 * MAX_MESSAGE as u64);
+            send.send(question.into()).await.map_err(io::Error::other)?;
+            send.finish().await.map_err(io::Error::other)?;
+            let answer = recv.next_within(MAX_MESSAGE).await.map_err(io::Error::other)?;
+            Ok(answer.ok_or(io::ErrorKind::UnexpectedEof)?.to_vec())
+        };
+        turn.outlasting(&**self.clock(), exchange).await
     }
+}
 
-    /// The same, in the exchange with this head.
-    pub(crate) async fn ask_under(&self, head: &[u8], authority: NodeKey, question: Vec<u8>) -> io::Result<Vec<u8>> {
-        let member = self.member().ok_or(io::ErrorKind::NotConnected)?;
-        let (mut send, mut recv) = member.open(authority, head).await?;
-        recv.allow(2 * MAX_MESSAGE as u64);
-        send.send(question.into()).await.map_err(io::Error::other)?;
-        send.finish().await.map_err(io::Error::other)?;
-        let answer = recv.next_within(MAX_MESSAGE).await.map_err(io::Error::other)?;
-        Ok(answer.ok_or(io::ErrorKind::UnexpectedEof)?.to_vec())
+/// A client's turn to have authorities asked.
+#[derive(Debug)]
+pub(crate) struct LoginTurn {
+    pub(crate) place: Arc<WorkSlot>,
+    pub(crate) tasks: TaskScope,
+    /// How long one authority may take.
+    pub(crate) patience: Duration,
+}
+
+impl LoginTurn {
+    /// Runs an exchange that keeps the place, also when this future is dropped.
+    async fn outlasting(
+        &self,
+        clock: &dyn Clock,
+        exchange: impl Future<Output = io::Result<Vec<u8>>> + Send + 'static,
+    ) -> io::Result<Vec<u8>> {
+        let (place, late) = (Arc::clone(&self.place), clock.sleep(self.patience));
+        let asking = async move {
+            let _place = place;
+            tokio::select! {
+                answer = exchange => answer,
+                () = late => Err(io::ErrorKind::TimedOut.into()),
+            }
+        };
+        self.tasks.run("ask about a log-in", asking).await.map_err(io::Error::other)?
     }
 }
 
@@ -59,4 +95,35 @@ pub(super) async fn serve(checks: Arc<dyn LoginChecks>, peer: NodeKey, exchange:
     let answer = checks.check_for(peer, question.ok_or(io::ErrorKind::UnexpectedEof)?.to_vec()).await?;
     send.send(answer.into()).await.map_err(io::Error::other)?;
     send.finish().await.map_err(io::Error::other)
+}
+
+#[cfg(test)]
+mod tests {
+    use ground::workers::places::{Party, WorkLimits, WorkSlots};
+    use ground::world::RealClock;
+    use ground::world::until::until;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_client_that_hangs_up_keeps_its_place_until_the_authority_answers() {
+        let places = WorkSlots::new(WorkLimits { places: 1, places_each: 1, waiting: 0, waiting_each: 0 });
+        let place = Arc::new(places.take(Party::User(1)).await.unwrap());
+        let turn = LoginTurn { place, tasks: TaskScope::new(), patience: Duration::from_secs(3600) };
+        let ((asked, is_asked), (answer, answered)) =
+            (tokio::sync::oneshot::channel(), tokio::sync::oneshot::channel());
+        let exchange = async move {
+            asked.send(()).unwrap();
+            answered.await.map_err(io::Error::other)
+        };
+        let (clock, _tasks) = (RealClock::new(), turn.tasks.clone());
+        tokio::select! {
+            _ = turn.outlasting(&clock, exchange) => unreachable!("nobody has answered"),
+            _ = is_asked => {}
+        }
+        drop(turn);
+        assert!(places.take(Party::User(1)).await.is_err());
+        answer.send(Vec::new()).unwrap();
+        until("the place is free", || places.load().0 == 0).await;
+    }
 }

@@ -11,16 +11,11 @@ use protocol::roster::Roster as _;
 use super::mirror::ProxiedRepository;
 use super::{InternalFault, Registry};
 use crate::auth::{Principal, PrincipalKind};
-use crate::directory::{DirectorySnapshot, ProjectEntry};
+use crate::directory::DirectorySnapshot;
 use crate::policy::why::{self, ExplanationAudience};
 use crate::policy::{
     AccessDenial, AccessTarget, Explanation, Permission, Permit, ProjectKey, PullRight, Resource, Verb, rights,
 };
-
-fn party_of_project(book: &DirectorySnapshot, project: &ProjectEntry) -> Party {
-    let owner = book.owner_of(project).filter(|owner| !owner.is.administrator);
-    owner.map_or(Party::Project(project.scope), |owner| Party::RobotsOf(owner.is.id))
-}
 
 impl Registry {
     /// Whether a project still has its name. Rows are found by name, so ask this after reading them.
@@ -64,14 +59,14 @@ impl Registry {
     fn party_of_robot(&self, id: u32) -> Party {
         self.directory.read(|book| {
             let project = book.robot_by_id(id).and_then(|robot| book.project_of(robot.scope.as_ref()?));
-            project.map_or(Party::Robot(id), |project| party_of_project(book, project))
+            project.map_or(Party::Robot(id), |project| book.party_of_project(project))
         })
     }
 
     /// The share of costly work that a project's own work uses, such as its webhooks.
     pub(super) fn party_of_scope(&self, scope: ScopeId) -> Party {
         self.directory
-            .read(|book| book.project_of(&scope).map_or(Party::Project(scope), |it| party_of_project(book, it)))
+            .read(|book| book.project_of(&scope).map_or(Party::Project(scope), |it| book.party_of_project(it)))
     }
 
     /// Whether a site's grant covers a project, or would once the project exists.

@@ -144,7 +144,7 @@ const ITEMS: [Item; 59] = [
     item("quota_per_project_enable", Default::Flag(true), Range::Flag),
     item(READ_ONLY, Default::Flag(false), Range::Flag),
     item("replication_grace_seconds", Default::Number(REPLICATION_GRACE), Range::Number(1, 60 * YEAR)),
-    item("robot_name_prefix", Default::Text(crate::auth::ROBOT_PREFIX), Range::Prefix),
+    item("robot_name_prefix", Default::Text(crate::directory::ROBOT_PREFIX), Range::Prefix),
     item("robot_token_duration", Default::Number(30), Range::Number(1, 36_500)),
     item("scanner_database", Default::Text(""), Range::Artifact),
     item("scanner_java_database", Default::Text(""), Range::Artifact),

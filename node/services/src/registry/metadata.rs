@@ -11,8 +11,8 @@ use protocol::record::value::{ProjectSettings, TagMode};
 
 use super::Registry;
 use super::projects::still;
-use crate::directory::{DirectoryDraft, DirectoryError, ProjectChange, ProxySettings};
-use crate::policy::ProjectPermit;
+use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, ProjectChange, ProxySettings};
+use crate::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, rights};
 
 /// Whether anyone may pull.
 pub const PUBLIC: &str = "public";
@@ -149,6 +149,26 @@ impl ProjectChange {
     }
 }
 
+/// Two settings decide when retention deletes images, so changing them takes the right to change retention.
+fn check_retention_right(
+    book: &DirectorySnapshot,
+    permit: &ProjectPermit,
+    change: &ProjectChange,
+) -> Result<(), DirectoryError> {
+    const NEEDED: Permission = Permission::new(Resource::TagRetention, Verb::Update);
+    let project = book.project(permit.name()).ok_or(DirectoryError::Absent("project"))?;
+    let changed = change.metadata.iter().find(|(name, value)| {
+        let old = project.settings.metadata.get(name).map_or("", String::as_str);
+        [RETENTION_SCHEDULE, RETENTION_WITHOUT_SITES].contains(&name.as_str()) && value.as_deref().unwrap_or("") != old
+    });
+    match changed {
+        Some((name, _)) if !rights::allows(book, permit.holder(), NEEDED, AccessTarget::Project(permit.name())) => {
+            Err(DirectoryError::Refused(format!("changing {name} also needs the permission {NEEDED}")))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
 impl Registry {
     /// Sets something that is not set yet.
     ///
@@ -171,6 +191,7 @@ impl Registry {
             if all(&project.settings).contains_key(name) {
                 return Err(DirectoryError::Exists(name.to_owned()));
             }
+            check_retention_right(draft.book, permit, &change)?;
             draft.change_project(permit.name(), &change)
         };
         self.directory.change(&act, decide).await
@@ -190,6 +211,7 @@ impl Registry {
         let act = self.act(permit.actor(), request);
         let decide = |draft: &mut DirectoryDraft<'_>| {
             still(draft.book, permit)?;
+            check_retention_right(draft.book, permit, &change)?;
             draft.change_project(permit.name(), &change)
         };
         self.directory.change(&act, decide).await

@@ -1,13 +1,7 @@
-//! Each party's share of changes through the API. State: the turns, and what each party has created today.
+//! Each party's share of changes through the API. State: the turns.
 //!
-//! Changes of the directory are committed one at a time, and a site's ids are never used again. So one account must
-//! neither queue thousands of changes in front of an administrator, nor create and delete objects without end.
-
-use std::collections::HashMap;
-use std::sync::PoisonError;
-use std::time::Duration;
-
-use ground::cost::Mutex;
+//! Changes of the directory are committed one at a time, so one account must not queue thousands of them in front of an
+//! administrator.
 
 use super::ask::Ask;
 use super::error::MAX_BODY;
@@ -24,34 +18,15 @@ const TURNS: WorkLimits = WorkLimits { places: usize::MAX, places_each: 8, waiti
 /// Changes of artifacts parse manifests and read all tags, so each runs on a thread of its own.
 const ARTIFACTS: WorkLimits = WorkLimits { places: 16, places_each: 4, waiting: 2048, waiting_each: 512 };
 
-/// Objects with an id that one party creates in a day: a project full of members, and a hundredth of a site's ids.
-const CREATED_A_DAY: u32 = 10_000;
-const DAY: u64 = 24 * 60 * 60;
-
 #[derive(Debug)]
 pub(in crate::http) struct ChangeShares {
     pub(in crate::http) turns: WorkSlots,
     pub(in crate::http) artifacts: WorkSlots,
-    /// A day of monotonic time, and the counts of the parties that created something on it.
-    created: Mutex<(u64, HashMap<Party, u32>)>,
 }
 
 impl ChangeShares {
     pub(in crate::http) fn new() -> Self {
-        Self { turns: WorkSlots::new(TURNS), artifacts: WorkSlots::new(ARTIFACTS), created: Mutex::default() }
-    }
-
-    /// Adds to what a party has created today, and returns the sum.
-    pub(in crate::http) fn count(&self, party: Party, now: Duration, more: i32) -> u32 {
-        let (mut created, day) = (self.created.lock().unwrap_or_else(PoisonError::into_inner), now.as_secs() / DAY);
-        if created.0 != day {
-            *created = (day, HashMap::new());
-        }
-        let sum = created.1.remove(&party).unwrap_or_default().saturating_add_signed(more);
-        if sum > 0 {
-            created.1.insert(party, sum);
-        }
-        sum
+        Self { turns: WorkSlots::new(TURNS), artifacts: WorkSlots::new(ARTIFACTS) }
     }
 }
 
@@ -66,26 +41,11 @@ pub(super) async fn answer(call: &Call, matched: Matched, body: &mut Receiving) 
         return run(call, matched, body).await;
     }
     let _turn = shares.turns.take(party).await.map_err(busy)?;
-    // System robots provision whole companies, with rights that an administrator gave them.
-    if !route.created || matches!(party, Party::Robot(_)) {
-        return run(call, matched, body).await;
+    // Anybody may register, and a new name is compared with all others.
+    if route.operation == "createUser" && !matches!(party, Party::Robot(_)) {
+        return run_on_own_thread(call, matched, body).await;
     }
-    // Counted first, because a change is also committed when its client hangs up.
-    let count = |more| shares.count(party, call.app.clock().monotonic(), more);
-    let answered = if count(1) > CREATED_A_DAY {
-        let why =
-            format!("you have created {CREATED_A_DAY} objects today: try again tomorrow, or ask an administrator");
-        Err(Error::too_many(3600, why))
-    } else if route.operation == "createUser" {
-        // Anybody may register, and a new name is compared with all others.
-        run_on_own_thread(call, matched, body).await
-    } else {
-        run(call, matched, body).await
-    };
-    if answered.is_err() {
-        count(-1);
-    }
-    answered
+    run(call, matched, body).await
 }
 
 async fn run_on_own_thread(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {

@@ -13,6 +13,10 @@ use crate::registry::search::SearchTerms;
 /// The operations on a repository whose answers come from records alone. Any other read may quote manifests or blobs.
 const FROM_RECORDS: [&str; 4] = ["getRepository", "listTags", "getRepositoryTagHistory", "getHolders"];
 
+/// The operations that quote manifests, signatures or scan reports of a whole project, and of any project.
+const OF_PROJECT: [&str; 4] = ["listArtifactsOfProject", "listProjectFindings", "dryRunGates", "listHeldTags"];
+const OF_ANY_PROJECT: [&str; 2] = ["ListVulnerabilities", "downloadScanData"];
+
 /// Refuses a read that a site outside the regions has forwarded. Each site on the way asks this for the one before it.
 pub(super) fn check(call: &Call, matched: &Matched) -> Result<(), Error> {
     let Some(through) = call.through() else { return Ok(()) };
@@ -20,8 +24,14 @@ pub(super) fn check(call: &Call, matched: &Matched) -> Result<(), Error> {
     if operation == "searchContent" {
         return check_search(call, &through.caller.node);
     }
+    // These cover projects that the caller may not see otherwise, so every project counts.
+    if OF_ANY_PROJECT.contains(&operation) && call.registry().confines_anything(&through.caller.node) {
+        return Err(error::denied(
+            "a replication policy keeps some content out of the forwarding site's region: connect to this site directly",
+        ));
+    }
     let quotes_content = !super::ask::changes(call.method()) && !FROM_RECORDS.contains(&operation);
-    if !quotes_content || (path.is_none() && operation != "listArtifactsOfProject") {
+    if !quotes_content || (path.is_none() && !OF_PROJECT.contains(&operation)) {
         return Ok(());
     }
     // What the caller may not see is refused later, like anything that does not exist.

@@ -391,6 +391,7 @@ impl From<DirectoryError> for Error {
                 Self::new(StatusCode::PRECONDITION_FAILED, "PRECONDITION", message)
             }
             DirectoryError::Contended => Self::too_many(1, message),
+            DirectoryError::IdShareUsed => Self::too_many(3600, message),
             DirectoryError::Meta(error) => error.into(),
         }
     }

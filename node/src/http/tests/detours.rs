@@ -43,6 +43,31 @@ async fn a_refused_layer_does_not_name_the_denied_image_of_another_project() {
 }
 
 #[tokio::test]
+async fn rights_over_settings_do_not_start_or_stop_retention() {
+    let edge = Edge::start().await;
+    edge.open_project("beta").await;
+    let settings = ["project:update", "metadata:create", "metadata:update", "metadata:delete"];
+    let (_, _, weak) = made(&edge, robot("project", "weak", 1, &[within("beta", &settings)])).await;
+    let both = within("beta", &["metadata:create", "tag-retention:update"]);
+    let (_, _, strong) = made(&edge, robot("project", "strong", 1, &[both])).await;
+    for (name, one, other) in
+        [("retention_schedule", "0 0 1 * * *", "0 0 2 * * *"), ("retention_without_sites", "a", "b")]
+    {
+        let (all, own) = ("/projects/beta/metadatas/", format!("/projects/beta/metadatas/{name}"));
+        assert_eq!(edge.ask(&weak, "POST", all, json!({ name: one })).await.status, 403, "{name}");
+        assert_eq!(edge.ask(&strong, "POST", all, json!({ name: one })).await.status, 200, "{name}");
+        for (method, path, body, status) in [
+            ("PUT", &*own, json!({ name: other }), 403),
+            ("PUT", "/projects/beta", json!({ "metadata": { name: other } }), 403),
+            ("DELETE", &own, Value::Null, 403),
+            ("PUT", "/projects/beta", json!({ "metadata": { name: one, "auto_scan": "false" } }), 200),
+        ] {
+            assert_eq!(edge.ask(&weak, method, path, body).await.status, status, "{method} {path}: {name}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn no_cache_may_keep_what_a_browser_was_told() {
     let edge = Edge::start().await;
     edge.open_project("beta").await;

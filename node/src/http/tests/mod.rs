@@ -82,6 +82,7 @@ const PASSWORD: &str = "Correct horse 1";
 
 /// A node's edge on a loopback port.
 struct Edge {
+    directory: Arc<Directory>,
     address: std::net::SocketAddr,
     app: Arc<AppState>,
     scope: TaskScope,
@@ -244,7 +245,7 @@ impl Edge {
                 migration: None,
                 twins,
             }),
-            gate: Gate::new(directory),
+            gate: Gate::new(Arc::clone(&directory)),
             authenticator: Arc::new(authenticator),
             health: health.clone(),
             scope: scope.clone(),
@@ -258,7 +259,7 @@ impl Edge {
         let address = server.bound().main;
         server.serve(&app, &scope).unwrap();
         app.readiness().ready();
-        Self { address, app, scope, health, fetch, site: mesh, dir, _yard: yard }
+        Self { directory, address, app, scope, health, fetch, site: mesh, dir, _yard: yard }
     }
 
     async fn connect(&self) -> TcpStream {

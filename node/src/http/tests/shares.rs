@@ -62,16 +62,36 @@ async fn the_robots_of_a_person_do_not_hold_up_her_changes() {
 async fn an_account_cannot_use_up_the_ids_of_a_site_in_a_day() {
     let edge = Edge::start().await;
     edge.person("eve").await;
-    let now = edge.app.clock().monotonic();
-    edge.app.changes.count(EVE, now, 9_999);
-    edge.app.changes.count(Party::User(1), now, 10_000);
-    for (who, name, status) in
-        [("eve", "open", 409), ("eve", "last", 201), ("eve", "more", 429), ("admin", "more", 201)]
-    {
+    let (now, directory) = (edge.app.clock().now(), &edge.directory);
+    directory.charge_ids(EVE, now, 9_995).unwrap();
+    directory.charge_ids(Party::User(1), now, 10_000).unwrap();
+    // The project and its first member take two ids. A policy takes one for each rule, also when it is only updated.
+    assert_eq!(edge.by("eve", "POST", "/projects", &json!({ "project_name": "last" })).await.status, 201);
+    let id = edge.by("eve", "GET", "/projects/last", &json!(null)).await.json()["project_id"].clone();
+    let policy = |rules| {
+        let all = |decoration| json!([{ "kind": "doublestar", "decoration": decoration, "pattern": "**" }]);
+        let rule = |number: u32| {
+            json!({ "action": "retain", "template": "latestPushedK", "params": { "latestPushedK": number },
+                "tag_selectors": all("matches"), "scope_selectors": { "repository": all("repoMatches") } })
+        };
+        json!({ "algorithm": "or", "rules": (1..=rules).map(rule).collect::<Vec<_>>(),
+            "trigger": { "kind": "Schedule", "settings": { "cron": "" } }, "scope": { "level": "project", "ref": id } })
+    };
+    assert_eq!(edge.by("eve", "POST", "/retentions", &policy(1)).await.status, 201);
+    assert_eq!(edge.by("eve", "PUT", &format!("/retentions/{id}"), &policy(9)).await.status, 429);
+    while directory.charge_ids(EVE, now, 1).is_ok() {}
+    for (who, name, status) in [("eve", "open", 409), ("eve", "more", 429), ("admin", "more", 201)] {
         assert_eq!(edge.by(who, "POST", "/projects", &json!({ "project_name": name })).await.status, status, "{name}");
     }
     assert_eq!(edge.by("eve", "DELETE", "/projects/last", &json!(null)).await.status, 200);
-    assert_eq!(edge.app.changes.count(EVE, now + Duration::from_secs(24 * 3600), 0), 0);
+
+    let open = json!({ "self_registration": true });
+    assert_eq!(edge.by("admin", "PUT", "/configurations", &open).await.status, 200);
+    directory.charge_ids(Party::Address([127, 0, 0, 1].into()), now, 10_000).unwrap();
+    let person =
+        json!({ "username": "new", "email": "new@example.org", "realname": "New", "password": "Passw0rd-new" });
+    assert_eq!(edge.ask("", "POST", "/users", person).await.status, 429);
+    assert!(directory.charge_ids(EVE, now.plus(Duration::from_secs(24 * 3600)), 1).is_ok());
 }
 
 /// Patterns are matched on the threads of pulls and in the only writer, so each kind that has some needs a total.

@@ -18,7 +18,7 @@ use crate::auth::Authenticator;
 use crate::auth::password::MAX_LEN;
 use crate::directory::UserEntry;
 use crate::mesh::accounts::At;
-use crate::mesh::logins::LoginChecks;
+use crate::mesh::logins::{HEAD, LoginChecks, LoginTurn};
 
 /// The most authorities that one log-in asks.
 const AUTHORITIES: usize = 4;
@@ -61,14 +61,15 @@ impl Authenticator {
             Some(Err(LoginFailure::Unavailable(_))) | None => {
                 let failure = here.and_then(Result::err);
                 let queued = clock.monotonic();
-                let _place = self.place_on_link(evidence, party, patience).await?;
+                let place = Arc::new(self.place_on_link(evidence, party, patience).await?);
+                let turn = LoginTurn { place, tasks: self.parts.tasks.clone(), patience };
                 // Otherwise a flood would make the authorities look silent.
                 let until = until + clock.monotonic().saturating_sub(queued);
                 let late = LoginFailure::Unavailable(format!("no authority answered within {} s", patience.as_secs()));
                 let confirmed = tokio::select! {
                     biased;
                     () = clock.sleep(until.saturating_sub(clock.monotonic())) => Err(failure.clone().unwrap_or(late)),
-                    answer = Box::pin(self.ask_authorities(evidence, failure.clone())) => answer,
+                    answer = Box::pin(self.ask_authorities(evidence, failure.clone(), &turn)) => answer,
                 };
                 self.await_record(confirmed?).await?
             }
@@ -111,10 +112,11 @@ impl Authenticator {
         &self,
         evidence: &Evidence,
         mut failure: Option<LoginFailure>,
+        turn: &LoginTurn,
     ) -> Result<Confirmed, LoginFailure> {
         let site = &self.reach()?.site;
         for authority in site.other_authorities().await.into_iter().take(AUTHORITIES) {
-            let answer = site.ask_about_login(authority, canonical::encode(evidence)).await;
+            let answer = site.ask_about_login((authority, HEAD), canonical::encode(evidence), turn).await;
             let answer =
                 answer.ok().and_then(|bytes| canonical::decode::<Result<Confirmed, LoginFailure>>(&bytes).ok());
             match answer {

@@ -235,8 +235,8 @@ impl Authenticator {
         };
         let source = SourceId::Ldap(directory.id);
         let (why, written) = match answer {
-            DirectoryAnswer::Accepted(person) => return self.confirm_password(&person, password).await,
-            DirectoryAnswer::Wrong(subject, why) => (why, self.forget_if_kept(source, &subject, password).await),
+            DirectoryAnswer::Accepted(person) => return self.confirm_password(&person, password, party).await,
+            DirectoryAnswer::Wrong(subject, why) => (why, self.forget_if_kept(source, &subject, password, party).await),
             DirectoryAnswer::Refused(subject, why) => {
                 (format!("the account {}", refusal_words(why)), self.refuse_person(source, &subject, why).await)
             }
@@ -263,6 +263,7 @@ impl Authenticator {
         &self,
         person: &OutsidePerson,
         password: &ClientSecret,
+        party: Option<IpAddr>,
     ) -> Result<UserEntry, LoginFailure> {
         let locks = &self.reach()?.contacts.writing;
         let place = person.subject.bytes().map(usize::from).sum::<usize>() % locks.len();
@@ -277,8 +278,8 @@ impl Authenticator {
             None => None,
         };
         let verifier = match kept {
-            Some(kept) if self.matches_verifier(user.as_ref(), password, None).await? => kept,
-            Some(_) | None => self.new_verifier(password, None).await?,
+            Some(kept) if self.matches_verifier(user.as_ref(), password, party).await? => kept,
+            Some(_) | None => self.new_verifier(password, party).await?,
         };
         self.confirm_with(person, Some(&verifier)).await
     }
@@ -289,10 +290,11 @@ impl Authenticator {
         source: SourceId,
         subject: &str,
         password: &ClientSecret,
+        party: Option<IpAddr>,
     ) -> Result<(), LoginFailure> {
         let directory = &self.parts.directory;
         let user = directory.read(|book| book.person_of(source, subject).cloned());
-        if !self.matches_verifier(user.as_ref(), password, None).await? {
+        if !self.matches_verifier(user.as_ref(), password, party).await? {
             return Ok(());
         }
         let (stamp, act) = (user.map(|user| user.stamp()), self.source_act(source));

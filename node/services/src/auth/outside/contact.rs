@@ -19,8 +19,8 @@ use crate::proxy::Trust;
 const KNOWN_NAMES: WorkLimits = WorkLimits { places: 32, places_each: 16, waiting: 1024, waiting_each: 256 };
 /// The same for other names. Anybody can invent those without limit, so they have a line of their own.
 const NEW_NAMES: WorkLimits = WorkLimits { places: 16, places_each: 8, waiting: 1024, waiting_each: 256 };
-/// The log-ins that a site sends to authorities at the same time, with and without an account. An authority serves eight
-/// requests of a site at a time, so two stay free for blobs and changes.
+/// The log-ins that a site sends to authorities at the same time, with and without an account. They are few, so that the
+/// link stays free for blobs and changes.
 const KNOWN_ON_LINK: WorkLimits = WorkLimits { places: 4, places_each: 2, ..KNOWN_NAMES };
 const NEW_ON_LINK: WorkLimits = WorkLimits { places: 2, places_each: 1, ..NEW_NAMES };
 /// Accounts are written under one of so many locks.

@@ -49,9 +49,12 @@ impl Registry {
     ) -> Option<ScanReport> {
         let (left, repository) = (deadline.checked_sub(self.clock.monotonic())?, self.recorded_name(repository));
         tokio::select! {
-            report = Box::pin(self.full_report(scope, &repository, verdict)) => report,
-            () = self.clock.sleep(left) => None,
+            report = Box::pin(self.full_report(scope, &repository, verdict)) => return report,
+            () = self.clock.sleep(left) => {}
         }
+        // The wait that was cut off had given up the place of the list.
+        let _ = ground::workers::aside::wait_aside(std::future::ready(())).await;
+        None
     }
 
     /// The manifests that are no indexes among a manifest and all that it names. Nothing is fetched.

@@ -98,6 +98,7 @@ impl From<DirectoryError> for OidcError {
             | DirectoryError::Invalid(_)
             | DirectoryError::Refused(_)
             | DirectoryError::Full(_)
+            | DirectoryError::IdShareUsed
             | DirectoryError::InUse(_) => Self::Refused(error.to_string()),
         }
     }

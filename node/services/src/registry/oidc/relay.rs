@@ -12,7 +12,7 @@ use protocol::roster::Roster as _;
 
 use super::OidcError;
 use super::steps::{LoginStep, StepOutcome};
-use crate::mesh::logins::{LoginChecks, PROVIDER_HEAD};
+use crate::mesh::logins::{LoginChecks, LoginTurn, PROVIDER_HEAD};
 use crate::registry::Registry;
 
 /// The most authorities that are asked for one step.
@@ -25,14 +25,15 @@ type Outcome = Result<StepOutcome, OidcError>;
 impl Registry {
     /// Carries out a step here if this site can, else at another authority.
     pub(super) async fn login_step(&self, provider: u32, step: &LoginStep, party: Party) -> Outcome {
-        let _place = self.oidc.steps.take(party).await.map_err(|full| OidcError::Unavailable(full.to_string()))?;
+        let place = self.oidc.steps.take(party).await.map_err(|full| OidcError::Unavailable(full.to_string()))?;
+        let turn = LoginTurn { place: Arc::new(place), tasks: self.scope.clone(), patience: PATIENCE };
         let here = self.site().records().present().me();
         let mut lacking = match Box::pin(self.step_here(provider, step, here)).await {
             Err(error @ OidcError::NoSecret(_)) => self.directory.may_govern().then_some(error),
             outcome => return outcome,
         };
         for authority in self.site().other_authorities().await.into_iter().take(AUTHORITIES) {
-            match Box::pin(self.step_at(authority, provider, step)).await {
+            match Box::pin(self.step_at(authority, provider, step, &turn)).await {
                 Ok(Err(error @ OidcError::NoSecret(_))) => lacking = Some(error),
                 Ok(outcome) => return outcome,
                 Err(error) => tracing::info!(?authority, %error, "an authority did not take a step of a log-in"),
@@ -49,12 +50,15 @@ impl Registry {
         self.provider_client(found).await?.step(step, asker).await
     }
 
-    async fn step_at(&self, authority: NodeKey, provider: u32, step: &LoginStep) -> io::Result<Outcome> {
+    async fn step_at(
+        &self,
+        authority: NodeKey,
+        provider: u32,
+        step: &LoginStep,
+        turn: &LoginTurn,
+    ) -> io::Result<Outcome> {
         let question = serde_json::to_vec(&(provider, step))?;
-        tokio::select! {
-            answer = self.site().ask_under(PROVIDER_HEAD, authority, question) => Ok(serde_json::from_slice(&answer?)?),
-            () = self.clock.sleep(PATIENCE) => Err(io::ErrorKind::TimedOut.into()),
-        }
+        Ok(serde_json::from_slice(&self.site().ask_about_login((authority, PROVIDER_HEAD), question, turn).await?)?)
     }
 }
 

@@ -1,5 +1,6 @@
 //! How scans read manifests and blobs, whether they are at this site, at another, or at an upstream. No state.
 
+use ground::workers::aside::wait_aside;
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind};
 use protocol::view::Topic;
@@ -9,6 +10,7 @@ use storage::blobs::OpenBlob;
 use storage::meta::{MetaError, StoredManifest};
 
 use super::{ScanFailure, ScanTarget, failure};
+use crate::fetch::FetchError;
 use crate::registry::mirror::{MirrorError, MirroredManifest};
 use crate::registry::security::content::ContentClass;
 use crate::registry::{BlobError, InternalFault, ManifestError, ReadableBlob, Registry};
@@ -44,6 +46,11 @@ pub(super) fn platforms_of(index: &[u8]) -> Vec<(Digest, Option<String>)> {
 fn unread(error: ManifestError) -> ScanFailure {
     tracing::warn!(%error, "a manifest can't be read for a scan");
     failure(error.summary())
+}
+
+/// Waits for another site. A list that reads a report gives up its place meanwhile.
+async fn aside<T>(wait: impl Future<Output = T>) -> Result<T, FetchError> {
+    wait_aside(wait).await.map_err(|full| FetchError::Unreachable(full.to_string()))
 }
 
 impl Registry {
@@ -89,14 +96,14 @@ impl Registry {
             None => match self.open_blob_of(repository, digest).await {
                 Err(why @ (BlobError::Unknown | BlobError::Damaged)) => {
                     let wanted = self.fetch.wanted(repository, digest).await?.ok_or(why)?;
-                    ReadableBlob::Coming(self.fetch.from_sites(wanted).await?)
+                    ReadableBlob::Coming(aside(Box::pin(self.fetch.from_sites(wanted))).await??)
                 }
                 open => ReadableBlob::Here(open?),
             },
         };
         match found {
             ReadableBlob::Here(open) | ReadableBlob::Cached(open) => Ok(open),
-            ReadableBlob::Coming(download) => Ok(download.whole().await?),
+            ReadableBlob::Coming(download) => Ok(aside(Box::pin(download.whole())).await??),
         }
     }
 

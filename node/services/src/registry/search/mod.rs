@@ -107,6 +107,13 @@ impl Registry {
         searched.iter().any(|project| self.confines_any(site, project))
     }
 
+    /// Whether residency keeps content of any project from a site.
+    #[must_use]
+    pub fn confines_anything(&self, site: &NodeKey) -> bool {
+        let all: Vec<_> = self.directory.read(|book| book.projects().cloned().collect());
+        all.iter().any(|project| self.confines_any(site, project))
+    }
+
     /// The repositories and artifacts that meet all terms.
     ///
     /// # Errors

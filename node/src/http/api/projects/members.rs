@@ -84,12 +84,7 @@ pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, 
     } else {
         Box::pin(registry.onboard_member(ask.project()?, auth, who, &ask.call.id)).await?
     };
-    let made = registry.add_member(ask.project()?, &who, None, role, &ask.call.id).await;
-    if made.is_err() && is_of_provider {
-        // The group stays, so it counts among what the caller has created today.
-        ask.call.app.changes.count(crate::http::surveys::party(ask.call), ask.call.app.clock().monotonic(), 1);
-    }
-    let made = made?;
+    let made = registry.add_member(ask.project()?, &who, None, role, &ask.call.id).await?;
     let project = ask.matched.param("project_name_or_id").unwrap_or_default();
     Ok(ask.created(&format!("/api/v2.0/projects/{project}/members/{made}")))
 }

@@ -1,0 +1,65 @@
+//! Each party's share of this site's ids, which are never used again. State: how many each party has taken today.
+
+use std::collections::HashMap;
+use std::sync::PoisonError;
+
+use ground::cost::Mutex;
+use ground::workers::places::{Party, client_network};
+use protocol::Timestamp;
+use storage::meta::Act;
+
+use super::{Directory, DirectoryError, DirectorySnapshot, ProjectEntry};
+
+/// How robots' names begin unless it is set otherwise.
+pub const ROBOT_PREFIX: &str = "robot$";
+
+/// The ids that one party takes in a day: a project full of members, and a hundredth of a site's ids of one kind.
+pub(super) const IDS_A_DAY: u32 = 10_000;
+const DAY_MILLIS: u64 = 24 * 60 * 60 * 1000;
+
+/// A day, and the counts of the parties that took ids on it.
+#[derive(Debug, Default)]
+pub(super) struct IdShares(Mutex<(u64, HashMap<Party, u32>)>);
+
+impl DirectorySnapshot {
+    /// How robots' names begin.
+    #[must_use]
+    pub fn robot_prefix(&self) -> String {
+        self.configured_text("robot_name_prefix").filter(|text| !text.is_empty()).unwrap_or_else(|| ROBOT_PREFIX.into())
+    }
+
+    /// The share that a project's robots and webhooks use.
+    #[must_use]
+    pub fn party_of_project(&self, project: &ProjectEntry) -> Party {
+        let owner = self.owner_of(project).filter(|owner| !owner.is.administrator);
+        owner.map_or(Party::Project(project.scope), |owner| Party::RobotsOf(owner.is.id))
+    }
+
+    /// Whose share of ids an act uses. The node and administrators have no limit, nor do system robots, which provision
+    /// whole companies.
+    pub(super) fn party_of_act(&self, act: &Act) -> Option<Party> {
+        if &*act.actor == "anonymous" {
+            return act.via.address.map(client_network).map(Party::Address);
+        }
+        if let Some(robot) = act.actor.strip_prefix(&self.robot_prefix()).and_then(|name| self.robot_of(name)) {
+            return Some(self.party_of_project(self.project_of(robot.scope.as_ref()?)?));
+        }
+        self.user(&act.actor).filter(|user| !user.is.administrator).map(|user| Party::User(user.is.id))
+    }
+}
+
+impl Directory {
+    /// Counts ids against a party's share of the day.
+    ///
+    /// # Errors
+    /// [`DirectoryError::IdShareUsed`]; then nothing is counted.
+    pub fn charge_ids(&self, party: Party, now: Timestamp, ids: u32) -> Result<(), DirectoryError> {
+        let (mut today, day) = (self.id_shares.0.lock().unwrap_or_else(PoisonError::into_inner), now.0 / DAY_MILLIS);
+        if today.0 < day || today.0 > day + 1 {
+            *today = (day, HashMap::new());
+        }
+        let taken = today.1.entry(party).or_default();
+        *taken = taken.checked_add(ids).filter(|sum| *sum <= IDS_A_DAY).ok_or(DirectoryError::IdShareUsed)?;
+        Ok(())
+    }
+}
