@@ -28,7 +28,7 @@ stage_setup() { tests/setup; }
 stage_fmt() { cargo fmt --all --check && cargo fmt --check --manifest-path tests/fuzz/Cargo.toml; }
 
 stage_build() {
-    cargo build --workspace --bins --tests --color never --message-format json-render-diagnostics \
+    cargo build --workspace --lib --bins --tests --color never --message-format json-render-diagnostics \
         2>&1 >"$scratch/build.json" | tee "$scratch/build.messages"
 }
 

@@ -108,10 +108,14 @@ test('the keyboard alone signs in, navigates, invites and changes the theme', as
   await expect(page.getByLabel('Name of the site')).toBeFocused();
   await keyboard.press('Escape');
   await expect(invite).toBeFocused();
+  // The browser returns the focus at once, but reports the closing only with its next frame.
+  const dialog = page.locator('dialog');
+  await expect(dialog).toHaveCount(0);
   await keyboard.press('Enter');
   await keyboard.type('by-keyboard\n');
   await expect(page.getByText(/^portolan mesh join portolan-join/)).toBeVisible();
   await keyboard.press('Escape');
+  await expect(dialog).toHaveCount(0);
 
   await keyboard.press('Control+k');
   await keyboard.type('tools/sc');
