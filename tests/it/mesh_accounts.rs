@@ -257,6 +257,11 @@ fn what_a_site_may_not_change_an_authority_changes_for_who_may() {
     let at_edge = |method, path: &str| first.admin().send(method, path, &[("Portolan-Site", edge)], &[]).status;
     assert_eq!(at_edge("DELETE", "/api/v2.0/projects/press"), 404);
     assert_eq!(at_edge("PUT", "/api/v2.0/users/1/password"), 403);
+    let to_edge = [("Portolan-Site", edge), ("Content-Type", "application/json")];
+    let refused = first.admin().send("POST", "/api/v2.0/identity/workload-test", &to_edge, br#"{"token":"a.b.c"}"#);
+    assert!(refused.expect(403).text().contains("token is not sent"));
+    let crowded = [vec![("Accept", "*/*"); 16], vec![("X-Is-Resource-Name", "true"), ("Portolan-Site", edge)]].concat();
+    first.admin().send("GET", "/api/v2.0/projects/team", &crowded, &[]).expect(400);
     assert_eq!(at_edge("DELETE", "/api/v2.0/projects/no-such"), 404);
     for node in [&first, &second] {
         wait::until("the refusal", SOON, || log_has(node, &["/projects/no-such", "refused"]).then_some(()));

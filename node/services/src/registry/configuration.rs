@@ -475,7 +475,7 @@ mod tests {
         ("quota_per_project_enable", include_str!("governed/quota.rs")),
         (READ_ONLY, "is_read_only"),
         ("replication_grace_seconds", include_str!("placement/view.rs")),
-        ("robot_name_prefix", include_str!("../auth/authenticator.rs")),
+        ("robot_name_prefix", include_str!("../directory/id_shares.rs")),
         ("robot_token_duration", include_str!("../../../wire/src/settings.rs")),
         ("scanner_database", include_str!("scanning/built_in.rs")),
         ("scanner_java_database", include_str!("scanning/built_in.rs")),

@@ -73,7 +73,7 @@ pub(super) async fn by_authority(
              authority"
         )));
     };
-    let asked = elsewhere::request(call, ForwardedIdentity::Shown(shown), &[], false);
+    let asked = elsewhere::request(call, ForwardedIdentity::Shown(shown), &[], false)?;
     let place = elsewhere::place(call, None).await?;
     let answered = match call.registry().site().ask_authority(&asked, CHANGE).await {
         Err(ForwardError::Unreachable(_)) => {

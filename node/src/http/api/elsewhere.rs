@@ -47,6 +47,18 @@ const HEARD: Duration = Duration::from_secs(2);
 /// The most header lines that are forwarded with a request.
 const MAX_HEADER_LINES: usize = 16;
 
+/// The fields of requests with a secret that an ordinary site has no use for, and could misuse.
+const SECRETS_OF_AUTHORITIES: [&str; 8] = [
+    "password",
+    "old_password",
+    "new_password",
+    "secret",
+    "token",
+    "client_secret",
+    "oidc_client_secret",
+    "ldap_search_password",
+];
+
 /// The operations that change which sites are in the mesh, or their grants.
 const MEMBERSHIP: [&str; 10] = [
     "inviteSite",
@@ -96,7 +108,7 @@ pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving
         return Err(Error::from(ForwardError::NoSite(name.to_owned())));
     }
     if here.administers() && !here.records().present().administers(&node) {
-        may_reach(call, matched, &node)?;
+        may_reach(call, matched, &node, &collected)?;
     }
     let _place = place(call, Some(node)).await?;
     let answered = if here.administers() || here.records().present().administers(&node) {
@@ -112,10 +124,17 @@ pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving
 
 /// Keeps passwords and the names of other projects from a site that is not an authority. It would refuse these requests too,
 /// but only after reading them.
-fn may_reach(call: &Call, matched: &Matched, site: &NodeKey) -> Result<(), Error> {
+fn may_reach(call: &Call, matched: &Matched, site: &NodeKey, body: &[u8]) -> Result<(), Error> {
     let is_of_account = matches!(matched.route.tag, "user" | "robot") || matched.route.operation == "linkUser";
     if super::ask::changes(call.method()) && is_of_account {
         return Err(error::denied("only an authority changes accounts: repeat the request without naming a site"));
+    }
+    let said: Value = serde_json::from_slice(body).unwrap_or_default();
+    let is_given = |field: &&str| said[*field].as_str().is_some_and(|secret| !secret.is_empty());
+    if let Some(field) = SECRETS_OF_AUTHORITIES.into_iter().find(is_given) {
+        return Err(error::denied(format!(
+            "{field} is not sent to a site that is no authority: leave it out, or repeat the request without naming a site"
+        )));
     }
     let Some(key) = matched.project(call.headers())? else { return Ok(()) };
     // A name that is hidden from the caller travels like an absent one, or the time of the answer would tell them apart.
@@ -187,7 +206,7 @@ fn asked(call: &Call, body: Bytes, further: bool) -> Result<ForwardedRequest, Er
                    and password (--user NAME), or do this at an authority (`portolan mesh sites` shows them)";
         Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", why)
     })?;
-    Ok(request(call, asker, &body, further))
+    request(call, asker, &body, further)
 }
 
 /// The caller's name and password as an `Authorization` header: the request's own, or what its session carries.
@@ -205,27 +224,36 @@ pub(super) fn password(call: &Call) -> Result<Option<String>, Error> {
 }
 
 /// As [`asked`], for a given caller.
-pub(super) fn request(call: &Call, asker: ForwardedIdentity, body: &[u8], further: bool) -> ForwardedRequest {
+///
+/// # Errors
+/// 400 for too many header lines: without some of them the request could mean something else.
+pub(super) fn request(
+    call: &Call,
+    asker: ForwardedIdentity,
+    body: &[u8],
+    further: bool,
+) -> Result<ForwardedRequest, Error> {
     // Every line of a header travels, so that the other site refuses what this one would.
     let lines = |name: &&'static str| {
         let (name, values) = (*name, call.headers().get_all(*name).iter());
         values.map(move |value| (name.to_owned(), String::from_utf8_lossy(value.as_bytes()).into_owned()))
     };
     let target = call.head.uri.path_and_query().map_or_else(|| call.path(), |target| target.as_str());
-    ForwardedRequest {
+    let headers: Vec<_> = further.then_some(&PORTOLAN_SITE).into_iter().chain(&TOLD).flat_map(lines).collect();
+    if headers.len() > MAX_HEADER_LINES {
+        return Err(error::bad_request(format!(
+            "a request for another site may have {MAX_HEADER_LINES} header lines for it"
+        )));
+    }
+    let method = call.method().as_str().to_owned();
+    Ok(ForwardedRequest {
         request: call.id.to_string(),
         asker,
-        method: call.method().as_str().to_owned(),
+        method,
         target: target.to_owned(),
-        headers: further
-            .then_some(&PORTOLAN_SITE)
-            .into_iter()
-            .chain(&TOLD)
-            .flat_map(lines)
-            .take(MAX_HEADER_LINES)
-            .collect(),
+        headers,
         body: body.to_vec(),
-    }
+    })
 }
 
 /// The site a request came over, when it is not for all projects.

@@ -191,3 +191,33 @@ fn a_site_asks_for_no_item_of_another_project_or_of_the_system() {
         }
     }
 }
+
+#[test]
+fn every_secret_in_a_request_is_either_for_authorities_or_kept_by_the_site_that_gets_it() {
+    const OF_EACH_SITE: [&str; 7] = [
+        "credential",
+        "credential_type",
+        "access_secret",
+        "access_credential",
+        "auth_header",
+        "signing_secret",
+        "bind_password",
+    ];
+    const NO_SECRETS: [&str; 2] = ["robot_token_duration", "token_expiration"];
+    let mut found = 0;
+    for (route, body) in table::all().iter().filter_map(|route| Some((route, route.body?))) {
+        let mut generator = schemars::SchemaGenerator::default();
+        let own = body(&mut generator).to_value();
+        for schema in generator.definitions().values().chain([&own]) {
+            for field in schema["properties"].as_object().into_iter().flat_map(|fields| fields.keys()) {
+                if ["password", "secret", "token", "credential", "auth_header"].iter().any(|word| field.contains(word))
+                {
+                    let mut known = SECRETS_OF_AUTHORITIES.iter().chain(&OF_EACH_SITE).chain(&NO_SECRETS);
+                    assert!(known.any(|known| known == field), "{field} of {}", route.operation);
+                    found += 1;
+                }
+            }
+        }
+    }
+    assert!(found > 20, "{found}");
+}

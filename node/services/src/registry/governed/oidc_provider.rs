@@ -133,6 +133,10 @@ impl GovernedResource for OidcProviderKind {
     }
 
     fn check(context: &ItemContext<'_>, old: Option<&OidcProvider>, new: &OidcProvider) -> Result<(), DirectoryError> {
+        // Unlike other secrets, a provider's is of use only at an authority.
+        if !context.registry.directory.may_govern() {
+            return Err(DirectoryError::NotHere);
+        }
         Self::check_issuer_stays(context.book, old, new)
     }
 
