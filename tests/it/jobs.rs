@@ -120,3 +120,16 @@ fn one_of_two_sites_runs_a_shared_schedule_and_the_other_takes_over() {
     schedule(&nodes[1 - executor], &["1s"]);
     wait::until("the other site's run", SOON, || has_run(&nodes[1 - executor]).then_some(()));
 }
+
+#[test]
+fn a_schedule_does_not_delete_in_a_later_project_of_the_same_name() {
+    let node = TestNode::plain();
+    let run = |command: &str| said(&node, &command.split(' ').collect::<Vec<_>>());
+    run("project create scratch");
+    run("job schedule delete-untagged 1s --set older_than=1s --set project=scratch --yes");
+    run("project delete scratch --yes");
+    run("project create scratch");
+    let skips = || node.log().matches("a job names a project that is gone").count();
+    let before = skips();
+    wait::until("two runs", SOON, || (skips() > before + 1).then_some(()));
+}

@@ -5,9 +5,9 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, CONTENT_SECURITY_POLICY};
 use http::{HeaderName, HeaderValue, Request, StatusCode};
-use http_body_util::{BodyExt, Limited};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
 
 use super::api::route::PREFIX;
 use super::body::Source;
@@ -37,7 +37,8 @@ pub(super) const TOLD: [&str; 7] = [
 ];
 
 /// What of an answer's headers another site repeats.
-const REPEATED: [&str; 7] = ["content-type", "warning", "location", "link", "x-total-count", "retry-after", "allow"];
+const REPEATED: [&str; 8] =
+    ["content-type", "content-disposition", "warning", "location", "link", "x-total-count", "retry-after", "allow"];
 
 /// The site a request came over.
 #[derive(Clone, Debug)]
@@ -67,7 +68,7 @@ impl Administration for ForwardedApi {
             let id = asked.request.clone();
             tracing::info!(request = id, site = caller.site, method = asked.method, "a site forwarded a request");
             match self.request(caller, asked) {
-                Ok((origin, request)) => answered(respond(Arc::clone(&self.0), origin, request).await).await,
+                Ok((origin, request)) => answered(respond(Arc::clone(&self.0), origin, request).await, &id).await,
                 Err(error) => refusal(&error, &id),
             }
         })
@@ -114,13 +115,18 @@ impl ForwardedApi {
     }
 }
 
-async fn answered(response: super::Response) -> ForwardedResponse {
+async fn answered(response: super::Response, request: &str) -> ForwardedResponse {
     let (head, body) = response.into_parts();
     let text = |name: &str| Some((name.to_owned(), head.headers.get(name)?.to_str().ok()?.to_owned()));
     let headers = REPEATED.iter().filter_map(|name| text(name)).collect();
     match Limited::new(body, MAX_ANSWER).collect().await {
         Ok(body) => ForwardedResponse { status: head.status.as_u16(), headers, body: body.to_bytes() },
-        Err(error) => refusal(&Error::internal(error), ""),
+        Err(error) if error.is::<LengthLimitError>() => {
+            let why =
+                format!("an answer above {} MiB can't be forwarded: connect to that site directly", MAX_ANSWER >> 20);
+            refusal(&Error::new(StatusCode::BAD_GATEWAY, "BAD_GATEWAY", why), request)
+        }
+        Err(error) => refusal(&Error::internal(error), request),
     }
 }
 
@@ -153,6 +159,8 @@ pub(super) fn repeated(answered: ForwardedResponse) -> super::Response {
             response.headers_mut().insert(name, value);
         }
     }
+    // Whatever type the other site names, a browser must not run its answer as a page of this one.
+    response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox; default-src 'none'"));
     response
 }
 
@@ -171,6 +179,7 @@ mod tests {
             let headers = vec![(name.into(), value.into())];
             let answer = repeated(ForwardedResponse { status: 200, headers, body: Bytes::new() });
             assert_eq!(answer.headers().contains_key(name), is_kept, "{value}");
+            assert!(answer.headers()[CONTENT_SECURITY_POLICY].as_bytes().starts_with(b"sandbox"));
         }
     }
 

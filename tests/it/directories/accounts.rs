@@ -43,11 +43,25 @@ fn an_equal_name_never_gives_the_account_or_the_group_of_another() {
     assert_eq!(logs_in(&node, "kim", "lee-password"), "lee");
     assert!(Client::new(&node, "kim", "lee-password").may_push());
     assert!(!Client::new(&node, "lee", "newcomer-password").may_push());
+    run(&node, "project create shop");
+    assert!(refused(&node, "project member add shop lee --role guest").1.contains("write kim"));
+    run(&node, "project member add shop kim --role guest");
+
+    // Nobody else gets a name that stands for a person of a source.
+    assert!(refused(&node, "user create eve@Corp --email eve@example.org --generate").1.contains("ldap/corp"));
+    partner.add_person("eve@corp", "eve-password");
+    assert_eq!(logs_in(&node, "eve@corp@partner", "eve-password"), "eve@corp@partner");
+    run(&node, "user create joe@third --email joe@example.org --generate");
+    let third = format!("identity directory create third --url ldaps://127.0.0.1:1 --base-dn {}", slapd::PEOPLE);
+    assert!(refused(&node, &third).1.contains("joe@third"));
 
     let client = Client::new(&node, "ada", ADA);
     assert!(refused(&node, "identity directory delete corp --yes").1.contains("portolan identity link"));
     run(&node, "identity directory edit corp --disabled");
     assert!(!client.is_logged_in() && account(&node, "ada", ADA).is_none());
+    run(&node, "identity directory edit corp --disabled false");
+    assert!(!client.is_logged_in() && logs_in(&node, "ada", ADA) == "ada");
+    run(&node, "identity directory edit corp --disabled");
     run(&node, "identity directory delete corp --yes");
     connect(&node, "corp", &ldap, "");
     assert_eq!(account(&node, "ada", ADA), None, "a new source of the same name inherits nobody");
@@ -107,7 +121,15 @@ fn who_has_a_project_learns_nothing_of_other_entries_or_of_the_servers() {
         ann.post_json("/api/v2.0/projects/team/members", &member)
     };
     add(person("bob")).expect(404);
+    let refused_role = serde_json::json!({ "role_id": 999, "member_group": { "ldap_group_dn": group("staff") } });
+    ann.post_json("/api/v2.0/projects/team/members", &refused_role).expect(400);
     add(group("devs")).expect(201);
+    let groups = node.admin().get("/api/v2.0/usergroups").json();
+    assert_eq!(
+        (&groups[0]["group_name"], groups.get(1)),
+        (&"devs@corp".into(), None),
+        "a bare name could get roles later"
+    );
     ldap.stop();
     assert!(!add(group("staff")).expect(503).text().contains("127.0.0.1"));
 }

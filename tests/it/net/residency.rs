@@ -72,10 +72,10 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
         inside.get(target).expect(200);
         is_refused(target, &outside.send("GET", target, &[("Portolan-Site", "paris")], b""));
     }
-    for target in ["findings", "dry-run"]
+    for target in ["findings", "findings/summary", "dry-run"]
         .map(|end| format!("mesh/projects/library/{end}"))
         .into_iter()
-        .chain(["security/vul".into()])
+        .chain(["security/vul".into(), "security/summary".into()])
     {
         let refused =
             outside.send("GET", &format!("/api/v2.0/{target}"), &[("Portolan-Site", "paris")], b"").expect(403);

@@ -219,3 +219,38 @@ fn the_command_line_logs_in_by_a_code_and_its_log_out_deletes_the_key() {
     assert_eq!(keys(), 1);
     assert!(pulls(&node, "ada", key.trim()));
 }
+
+#[test]
+fn a_providers_administrator_ends_with_the_group_and_is_no_robots_to_change() {
+    if !has_provider() {
+        return;
+    }
+    let (node, mut provider, path) = start();
+    let admin = node.admin();
+    provider.person("u1", "ada", &["root"]);
+    provider.person("u2", "ben", &["root", "ops"]);
+    provider.person("u3", "cid", &[]);
+    let [ada, ben, cid] = ["u1", "u2", "u3"].map(|id| logged_in(&node, &provider, id).1["user_id"].clone());
+    let administers = |id: &Value| admin.get(&format!("/api/v2.0/users/{id}")).json()["sysadmin_flag"] == true;
+    let access =
+        json!([{ "kind": "system", "namespace": "/", "access": [{ "resource": "user", "action": "delete" }] }]);
+    let clerk = json!({ "name": "clerk", "level": "system", "duration": -1, "permissions": access });
+    let clerk = admin.post_json("/api/v2.0/robots", &clerk).expect(201).json();
+    let clerk = node.web().signed_in(clerk["name"].as_str().unwrap(), clerk["secret"].as_str().unwrap());
+    let delete = |id: &Value| clerk.send("DELETE", &format!("/api/v2.0/users/{id}"), &[], b"").status;
+
+    provider.disable("u1");
+    wait::until("the refusal", SOON, || (!administers(&ada)).then_some(()));
+    put(&admin, &format!("/mesh/users/{cid}/disabled"), &json!({ "disabled": true })).expect(200);
+    assert_eq!([delete(&ada), delete(&cid)], [403, 403], "either would come back with a new account");
+
+    // The source decides these, so no answer may tell whether a guess is its password.
+    let password = json!({ "new_password": "Guessed-1234" });
+    put(&admin, &format!("/users/{ben}/password"), &password).expect(403);
+    put(&admin, &format!("/users/{ben}"), &json!({ "email": "ben@other.example", "realname": "B" })).expect(403);
+
+    put(&admin, &path, &json!({ "admin_groups": ["ops"], "refresh": "1h" })).expect(200);
+    assert!(administers(&ben));
+    put(&admin, &path, &json!({ "admin_groups": ["other"] })).expect(200);
+    assert!(!administers(&ben));
+}

@@ -304,7 +304,9 @@ impl Authenticator {
         let (user, stamp) = self.sessions.find(&carried::session_name(id), idle, now).ok_or(AuthError::Invalid)?;
         let found = directory.read(|book| {
             let user = live_user(book, user).filter(|user| user.stamp() == stamp)?;
-            Some(self.person(user, Credential::Session))
+            // Somebody who was promoted since the log-in may be at a site where no administrator logs in.
+            let is_here = !user.is.administrator || self.site().is_none_or(|site| site.takes_keys_of(book, user));
+            is_here.then(|| self.person(user, Credential::Session))
         });
         found.ok_or(AuthError::Invalid)
     }
@@ -531,16 +533,10 @@ pub(super) fn live_robot(book: &DirectorySnapshot, id: u32, now: Timestamp) -> O
     (is_of_something && !robot.is.is.disabled && !is_expired).then_some(robot)
 }
 
-/// How robots' names begin.
-#[must_use]
-pub fn robot_prefix(book: &DirectorySnapshot) -> String {
-    book.robot_prefix()
-}
-
 /// The name by which a robot logs in: `robot$name`, or `robot$project+name` for one of a project.
 #[must_use]
 pub fn full_name(book: &DirectorySnapshot, robot: &RobotEntry) -> String {
-    let prefix = robot_prefix(book);
+    let prefix = book.robot_prefix();
     match robot.scope.and_then(|scope| book.project_of(&scope)) {
         Some(project) => format!("{prefix}{}+{}", project.name, robot.is.name),
         None => format!("{prefix}{}", robot.is.name),
@@ -549,7 +545,7 @@ pub fn full_name(book: &DirectorySnapshot, robot: &RobotEntry) -> String {
 
 /// What follows the prefix in a name by which a robot may log in.
 fn robot_name<'n>(book: &DirectorySnapshot, name: &'n str) -> Option<&'n str> {
-    name.strip_prefix(robot_prefix(book).as_str())
+    name.strip_prefix(book.robot_prefix().as_str())
 }
 
 fn damaged(what: &str) -> MetaError {

@@ -30,8 +30,7 @@ use protocol::record::governed::KeyAccess;
 
 pub(crate) use authenticator::delegated::{SHORTEST_KEY, new_access_key};
 pub use authenticator::{
-    AuthError, AuthRules, Authenticator, CheckedCaller, IssuedToken, OpenAuth, full_name, robot_prefix,
-    robot_secret_kept,
+    AuthError, AuthRules, Authenticator, CheckedCaller, IssuedToken, OpenAuth, full_name, robot_secret_kept,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use password::quick_verifier;

@@ -110,7 +110,8 @@ impl DirectoryDraft<'_> {
     pub fn refuse_person(&mut self, old: &UserEntry, why: SourceRefusal) {
         let mut user = old.is.clone();
         let Some(outside) = user.outside.as_mut() else { return };
-        user.administrator &= !std::mem::take(&mut outside.administrator);
+        // The source's word stays noted, so that only administrators change an account that may administer again.
+        user.administrator &= !outside.administrator;
         if outside.refused.replace(why).is_none() {
             self.drop_verifier(&old.name, &mut user);
         }
@@ -152,7 +153,7 @@ impl DirectoryDraft<'_> {
                 "name_at_source": outside.map(|it| &it.login),
                 "id_at_source": outside.map(|it| &it.subject),
                 "refused": outside.and_then(|it| it.refused),
-                "administrator_by_source": outside.is_some_and(|it| it.administrator),
+                "administrator_by_source": user.administrator && outside.is_some_and(|it| it.administrator),
                 "groups": groups,
                 "verifier_kept": user.verifier.is_some(),
             });
@@ -197,7 +198,9 @@ impl DirectoryDraft<'_> {
         let hash = blake3::hash(person.subject.as_bytes()).to_hex();
         let short: String = hash.chars().take(8).collect();
         let names = [format!("{login}@{source}"), format!("{login}-{short}@{source}"), format!("{short}@{source}")];
-        let free = std::iter::once(login).chain(names).find(|name| self.check_new_name(name).is_ok());
+        // The last is for a source that shares its name with one of the other kind.
+        let mut names = [login.clone()].into_iter().chain(names).chain([format!("{login}-{short}")]);
+        let free = names.find(|name| self.check_new_name(name, Some(person.source)).is_ok());
         free.ok_or_else(|| DirectoryError::Exists(format!("user {}", person.login)))
     }
 }

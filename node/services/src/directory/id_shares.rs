@@ -28,6 +28,12 @@ impl DirectorySnapshot {
         self.configured_text("robot_name_prefix").filter(|text| !text.is_empty()).unwrap_or_else(|| ROBOT_PREFIX.into())
     }
 
+    /// The robot that logs in with this name.
+    #[must_use]
+    pub fn robot_called(&self, name: &str) -> Option<&super::RobotEntry> {
+        self.robot_of(name.strip_prefix(&self.robot_prefix())?)
+    }
+
     /// The share that a project's robots and webhooks use.
     #[must_use]
     pub fn party_of_project(&self, project: &ProjectEntry) -> Party {
@@ -41,10 +47,11 @@ impl DirectorySnapshot {
         if &*act.actor == "anonymous" {
             return act.via.address.map(client_network).map(Party::Address);
         }
-        if let Some(robot) = act.actor.strip_prefix(&self.robot_prefix()).and_then(|name| self.robot_of(name)) {
-            return Some(self.party_of_project(self.project_of(robot.scope.as_ref()?)?));
+        // People come first: under some prefixes they can be called like a system robot.
+        if let Some(user) = self.user(&act.actor) {
+            return (!user.is.administrator).then_some(Party::User(user.is.id));
         }
-        self.user(&act.actor).filter(|user| !user.is.administrator).map(|user| Party::User(user.is.id))
+        Some(self.party_of_project(self.project_of(self.robot_called(&act.actor)?.scope.as_ref()?)?))
     }
 }
 

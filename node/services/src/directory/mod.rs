@@ -30,6 +30,7 @@ mod register;
 mod robots;
 mod security;
 mod settings;
+mod source_changes;
 mod sources;
 mod stored;
 mod taken_over;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use protocol::ProjectName;
 use protocol::record::RecordKind;
-use protocol::record::governed::{Entity, Group, Member, MemberKey, User, commitment};
+use protocol::record::governed::{Entity, Group, Member, MemberKey, SourceId, User, commitment};
 use protocol::record::value::Value;
 
 use super::DirectoryError;
@@ -112,6 +112,16 @@ impl DirectorySnapshot {
         self.user_by_id(id).ok_or(DirectoryError::Absent("user"))
     }
 
+    /// Refuses to change `what` of an account whose source decides that.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Refused`], [`DirectoryError::Absent`].
+    pub fn check_is_local(&self, id: u32, what: &str) -> Result<(), DirectoryError> {
+        let Some(outside) = &self.user_or(id)?.is.outside else { return Ok(()) };
+        let source = self.source_label(outside.source);
+        Err(DirectoryError::Refused(format!("this account logs in through {source}: change {what} there")))
+    }
+
     /// Whether an address is another person's.
     pub(super) fn is_taken(&self, email: &str, but: u32) -> bool {
         !email.is_empty() && self.users().any(|user| user.is.id != but && user.is.email.eq_ignore_ascii_case(email))
@@ -133,7 +143,7 @@ impl DirectoryDraft<'_> {
         check_user_name(name)?;
         check_profile(profile, name != "admin")?;
         self.check_room_for_user()?;
-        self.check_new_name(name)?;
+        self.check_new_name(name, None)?;
         if self.book.is_taken(&profile.email, 0) {
             return Err(DirectoryError::Exists(format!("a user with the address {}", profile.email)));
         }
@@ -167,18 +177,18 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 
-    /// Refuses a name that no new account may have.
-    pub(super) fn check_new_name(&self, name: &str) -> Result<(), DirectoryError> {
+    /// Refuses a name that a new account of this source may not have.
+    pub(super) fn check_new_name(&self, name: &str, source: Option<SourceId>) -> Result<(), DirectoryError> {
         check_user_name(name)?;
+        self.book.check_source_suffix(name, source)?;
         // Two names that differ by case alone would be one person to every reader.
         if self.book.is_user_said(name) || self.book.users().any(|user| user.name.eq_ignore_ascii_case(name)) {
             return Err(DirectoryError::Exists(format!("user {name}")));
         }
-        if !name.is_ascii() {
-            let looks = names::looks(name);
-            if let Some(other) = self.book.users().find(|user| names::looks(&user.name) == looks) {
-                return Err(DirectoryError::Exists(format!("user {}, whose name looks the same,", other.name)));
-            }
+        let (looks, is_ascii) = (names::looks(name), name.is_ascii());
+        let is_alike = |user: &&UserEntry| !(is_ascii && user.name.is_ascii()) && names::looks(&user.name) == looks;
+        if let Some(other) = self.book.users().find(is_alike) {
+            return Err(DirectoryError::Exists(format!("user {}, whose name looks the same,", other.name)));
         }
         Ok(())
     }
@@ -202,7 +212,11 @@ impl DirectoryDraft<'_> {
     /// # Errors
     /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`], [`DirectoryError::Absent`].
     pub fn describe_user(&mut self, id: u32, profile: &Profile) -> Result<(), DirectoryError> {
-        check_profile(profile, id != USER_ADMIN)?;
+        let old = &self.book.user_or(id)?.is;
+        check_profile(profile, id != USER_ADMIN && old.outside.is_none())?;
+        if (&old.email, &old.real_name) != (&profile.email, &profile.real_name) {
+            self.book.check_is_local(id, "the name and the mail address")?;
+        }
         if self.book.is_taken(&profile.email, id) {
             return Err(DirectoryError::Exists(format!("a user with the address {}", profile.email)));
         }
@@ -221,6 +235,9 @@ impl DirectoryDraft<'_> {
             return Err(DirectoryError::Refused("the built-in administrator must remain an administrator".into()));
         }
         let user = self.book.user_or(id)?;
+        if user.is.administrator == administrator {
+            return Ok(());
+        }
         if let Some(outside) = user.is.outside.as_ref().filter(|outside| outside.administrator && !administrator) {
             return Err(DirectoryError::Refused(format!(
                 "{} is an administrator through a group of {}: remove them from that group there",
@@ -229,8 +246,11 @@ impl DirectoryDraft<'_> {
             )));
         }
         self.change_user(id, |user| {
-            user.generation += u64::from(user.administrator && !administrator);
+            user.generation += u64::from(!administrator);
             user.administrator = administrator;
+            if let Some(outside) = &mut user.outside {
+                outside.administrator = false;
+            }
         })
     }
 
@@ -258,12 +278,7 @@ impl DirectoryDraft<'_> {
     /// # Errors
     /// [`DirectoryError::Absent`].
     pub fn set_verifier(&mut self, id: u32, verifier: Vec<u8>) -> Result<(), DirectoryError> {
-        if let Some(outside) = &self.book.user_or(id)?.is.outside {
-            let source = self.book.source_label(outside.source);
-            return Err(DirectoryError::Refused(format!(
-                "this account logs in through {source}: change the password there"
-            )));
-        }
+        self.book.check_is_local(id, "the password")?;
         // Whoever knew the old password could have created keys.
         self.delete_access_keys(id)?;
         self.change_user(id, |user| {

@@ -10,6 +10,8 @@ use crate::auth::{Principal, PrincipalKind};
 use crate::directory::{DirectorySnapshot, ProjectEntry, RobotEntry};
 
 const CREATE_USER: Permission = Permission::new(Resource::User, Verb::Create);
+const UPDATE_USER: Permission = Permission::new(Resource::User, Verb::Update);
+const DELETE_USER: Permission = Permission::new(Resource::User, Verb::Delete);
 
 impl Gate {
     /// A permit to make accounts of people: for those with the permission, and for anyone who did not log in where people
@@ -49,8 +51,15 @@ impl Gate {
         let own = principal.kind() == PrincipalKind::User(user);
         let holds = || permission.is_some_and(|permission| self.may(principal, permission, AccessTarget::System));
         // Else a program that looks after accounts could take an administrator's, or enable one again.
-        let is_above = || self.directory.read(|book| book.user_by_id(user).is_some_and(|user| user.is.administrator));
-        if own || self.is_administrator(principal) || (holds() && !is_above()) {
+        let account = self.directory.read(|book| book.user_by_id(user).cloned());
+        let outside = account.as_ref().and_then(|account| account.is.outside.as_ref());
+        let is_above =
+            account.as_ref().is_some_and(|it| it.is.administrator) || outside.is_some_and(|it| it.administrator);
+        // A source's person gets a new account at the next log-in, so deleting a disabled one enables them.
+        let enables =
+            permission == Some(DELETE_USER) && outside.is_some() && account.as_ref().is_some_and(|it| it.is.disabled);
+        let may_enable = || self.may(principal, UPDATE_USER, AccessTarget::System);
+        if own || self.is_administrator(principal) || (holds() && !is_above && (!enables || may_enable())) {
             return Ok(PersonPermit { actor: principal.actor(), user, own });
         }
         Err(AccessDenial::Forbidden)

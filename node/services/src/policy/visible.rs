@@ -8,7 +8,8 @@ use protocol::{Digest, ProjectName, RepositoryName};
 
 use super::rights::{self, AccessTarget};
 use super::{
-    AdminPermit, CreateProject, Gate, Permission, PersonPermit, RobotPermit, Sight, SystemPermit, VisibleRepositories,
+    AdminPermit, CreateProject, Gate, Permission, PersonPermit, Resource, RobotPermit, Sight, SystemPermit, Verb,
+    VisibleRepositories,
 };
 use crate::auth::{self, Principal, PrincipalKind};
 use crate::directory::{DirectorySnapshot, GroupEntry, ProjectEntry, RobotEntry, USER_ADMIN, UserEntry};
@@ -196,7 +197,15 @@ impl<'b> VisibleDirectory<'b> {
 
     /// The prefix of all robots' names.
     pub fn robot_prefix(self) -> String {
-        auth::robot_prefix(self.book)
+        self.book.robot_prefix()
+    }
+
+    /// Whether the caller may do anything at all with the content of a repository.
+    #[must_use]
+    pub fn has_rights_in(self, repository: &RepositoryName) -> bool {
+        let all = Resource::ALL.iter().flat_map(|what| Verb::ALL.iter().map(|verb| Permission::new(*what, *verb)));
+        all.filter(|it| rights::is_of_content(*it))
+            .any(|it| self.repositories(it, &repository.project()).has(repository))
     }
 
     /// The name and id of each upstream that the caller may name for a project: all with a permit, else those that the

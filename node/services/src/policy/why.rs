@@ -9,7 +9,7 @@ use super::permission::{Permission, Resource, Verb};
 use super::rights::{self, Because};
 use super::roles::role_name;
 use crate::auth::outside::refusal_words;
-use crate::auth::{PrincipalKind, full_name, robot_prefix};
+use crate::auth::{PrincipalKind, full_name};
 use crate::directory::{DirectorySnapshot, ProjectEntry, UserEntry};
 
 /// One fact.
@@ -55,7 +55,7 @@ pub fn account(book: &DirectorySnapshot, name: &str) -> Option<PrincipalKind> {
     if name == "anonymous" {
         return Some(PrincipalKind::Anonymous);
     }
-    let robot = name.strip_prefix(&robot_prefix(book)).and_then(|rest| book.robot_of(rest));
+    let robot = book.robot_called(name);
     let robot = robot.map(|robot| PrincipalKind::Robot(robot.is.is.id));
     robot.or_else(|| book.person_called(name).map(|user| PrincipalKind::User(user.is.id)))
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::Registry;
 use super::security::PullRefusal;
-use crate::auth::Actor;
+use crate::auth::{Actor, PrincipalKind};
 use crate::policy::{Permission, Permit, ProjectPermit, PullRight, Resource, Sight, SystemPermit, Verb};
 use storage::audit::{
     AuditDraft, AuditError, AuditEvent, AuditFilter, AuditOrder, AuditPage, AuditResource, EventType, PullKind,
@@ -73,7 +73,12 @@ impl Registry {
     }
 
     /// What an account does is written each time; what anybody can do without one is counted.
-    pub(super) fn note(&self, actor: &Actor, request: &Arc<str>, told: AuditEvent) {
+    pub(super) fn note(&self, actor: &Actor, request: &Arc<str>, mut told: AuditEvent) {
+        // The name of another project's robot names that project, so only the system's log gets the entry.
+        let home = || self.directory.read(|book| book.robot_called(&actor.name)?.scope);
+        if told.scope.is_some_and(|scope| home().is_some_and(|home| home != scope)) {
+            (told.project, told.scope) = (None, None);
+        }
         let draft = AuditDraft { act: self.act(actor, request), told };
         if actor.via.credential == Credential::None {
             self.audit_sink().note_repeated(draft);
@@ -103,6 +108,19 @@ impl Registry {
         self.note(actor, request, told);
     }
 
+    /// Who pulls, as the project's log and events name them. Another project's robot appears by its id, because its name
+    /// would tell the name of that project.
+    fn puller(&self, permit: &Permit<PullRight>) -> Actor {
+        let PrincipalKind::Robot(id) = permit.holder() else { return permit.actor().clone() };
+        self.directory.read(|book| {
+            let home = book.robot_by_id(id).map(|robot| robot.scope);
+            if home.is_some_and(|home| home.is_none() || home == permit.project()) {
+                return permit.actor().clone();
+            }
+            Actor { name: format!("{}#{id}", book.robot_prefix()).into(), via: permit.actor().via }
+        })
+    }
+
     /// Notes that someone got a manifest, and what a gate objects to.
     pub fn note_pull(
         &self,
@@ -111,9 +129,9 @@ impl Registry {
         objection: Option<&str>,
         request: &Arc<str>,
     ) {
-        let Actor { name, via } = permit.actor();
+        let Actor { name, via } = self.puller(permit);
         let kind = PullKind {
-            actor: Arc::clone(name),
+            actor: name,
             credential: via.credential,
             address: via.address,
             repository: permit.repository().clone(),
@@ -135,7 +153,7 @@ impl Registry {
     ) {
         let after = Some(json!({ "digest": refusal.digest(), "objection": refusal.reason() }));
         let told = AuditEvent { after, ..self.pull_event(permit, reference).refused("DENIED") };
-        self.audit_sink().note_repeated(AuditDraft { act: self.act(permit.actor(), request), told });
+        self.audit_sink().note_repeated(AuditDraft { act: self.act(&self.puller(permit), request), told });
     }
 
     /// Notes that someone ended the wait of a held tag.

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use protocol::Timestamp;
-use protocol::record::governed::{Entity, Member, MemberKey};
+use protocol::record::governed::{Entity, Member, MemberKey, SourceId};
 
 use super::Registry;
 use super::projects::still;
 use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, GroupEntry, LDAP_GROUP, group_key};
 use crate::policy::roles::{ROLES, role_name, role_permissions};
-use crate::policy::{Permission, ProjectPermit, rights};
+use crate::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, rights};
 
 /// A membership as it is shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +55,9 @@ impl MemberSelector {
             Self::User(id) => book.user_by_id(*id).map(|_| Entity::User(*id)).ok_or_else(|| absent("user", id)),
             Self::Group(id) => book.group_by_id(*id).map(|_| Entity::Group(*id)).ok_or_else(|| absent("group", id)),
             Self::UserNamed(name) => {
-                book.person_called(name).map(|user| Entity::User(user.is.id)).ok_or(DirectoryError::Absent("user"))
+                let renamed = || book.directory_login(name)?.user.map(|user| user.is.id);
+                let user = book.person_meant(name)?.map(|user| user.is.id).or_else(renamed);
+                user.map(Entity::User).ok_or(DirectoryError::Absent("user"))
             }
             Self::GroupNamed(name) => {
                 book.group(name).map(|group| Entity::Group(group.is.id)).ok_or(DirectoryError::Absent("group"))
@@ -119,16 +121,31 @@ fn shown(book: &DirectorySnapshot, key: &MemberKey, member: &Member) -> Option<P
 }
 
 /// Whether a role is there and may be given by the holder of the permit.
-fn check_role(draft: &DirectoryDraft<'_>, permit: &ProjectPermit, role: u32) -> Result<(), DirectoryError> {
-    if role_name(role).is_none() && draft.book.role_by_id(role).is_none() {
+pub(super) fn check_role(book: &DirectorySnapshot, permit: &ProjectPermit, role: u32) -> Result<(), DirectoryError> {
+    if role_name(role).is_none() && book.role_by_id(role).is_none() {
         return Err(DirectoryError::Invalid(format!("there is no role {role}")));
     }
-    if !rights::may_appoint(draft.book, permit.holder(), role, permit.name()) {
+    if !rights::may_appoint(book, permit.holder(), role, permit.name()) {
         return Err(DirectoryError::Refused(
             "only a project administrator may assign a role with more permissions than their own".into(),
         ));
     }
     Ok(())
+}
+
+/// The name for a source's group that a member request creates. Only callers who may create groups choose a bare name:
+/// others could plant their own group under a name to which an administrator later gives roles.
+pub(super) fn onboarded_group_name(
+    book: &DirectorySnapshot,
+    permit: &ProjectPermit,
+    name: &str,
+    source: SourceId,
+) -> String {
+    const CREATE: Permission = Permission::new(Resource::UserGroup, Verb::Create);
+    if book.group(name).is_none() && rights::allows(book, permit.holder(), CREATE, AccessTarget::System) {
+        return name.to_owned();
+    }
+    format!("{name}@{}", book.source_state(source).unwrap_or_default().0)
 }
 
 /// Whether the holder of the permit may change or end a membership: nobody takes from others what they could not give.
@@ -194,7 +211,7 @@ impl Registry {
             still(draft.book, permit)?;
             let key = MemberKey { entity: who.find(draft.book)?, repositories: repositories.clone() };
             let id = draft.add_member(permit.name(), &key, role)?;
-            check_role(draft, permit, role)?;
+            check_role(draft.book, permit, role)?;
             Ok(id)
         };
         self.directory.change(&act, decide).await
@@ -216,7 +233,7 @@ impl Registry {
             still(draft.book, permit)?;
             find(draft.book, permit, id, false)?;
             check_held(draft, permit, id)?;
-            check_role(draft, permit, role)?;
+            check_role(draft.book, permit, role)?;
             draft.change_member(permit.name(), id, role)
         };
         self.directory.change(&act, decide).await

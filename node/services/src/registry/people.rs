@@ -195,6 +195,8 @@ impl Registry {
     ) -> Result<(), PeopleError> {
         let (user, NewPassword { old, new }) = (permit.user(), password);
         check_rules(new)?;
+        // Before any comparison, which would tell the password at the source.
+        self.directory.read(|book| book.check_is_local(user, "the password"))?;
         let generation =
             |book: &crate::directory::DirectorySnapshot| book.user_by_id(user).map(|user| user.is.generation);
         let before = self.directory.read(generation).ok_or(DirectoryError::Absent("user"))?;
@@ -277,12 +279,23 @@ impl Registry {
     ) -> Result<(), DirectoryError> {
         let act = self.act(permit.actor(), request);
         let set = self.directory.change(&act, |draft| {
+            let before = draft.book.group_by_id(group).map(|group| &group.is.members);
             let id = |name: &String| {
                 let user = draft.book.user(name).map(|user| user.is.id);
-                user.ok_or_else(|| DirectoryError::Invalid(format!("there is no user {name}")))
+                let id = user.ok_or_else(|| DirectoryError::Invalid(format!("there is no user {name}")))?;
+                if before.is_some_and(|before| !before.contains(&id)) {
+                    draft.book.person_meant(name)?;
+                }
+                Ok(id)
             };
-            let members = names.iter().map(id).collect::<Result<BTreeSet<_>, _>>()?;
-            let before = draft.book.group_by_id(group).map(|group| &group.is.members);
+            let mut members = BTreeSet::new();
+            for name in names {
+                // A renamed person's present name is the only one that means them alone.
+                let renamed = draft.book.directory_login(name).filter(|_| draft.book.user(name).is_none());
+                members.insert(
+                    renamed.and_then(|it| it.user).map_or_else(|| id(name), |it| Ok::<_, DirectoryError>(it.is.id))?,
+                );
+            }
             let joins = before.is_some_and(|before| !members.is_subset(before));
             if joins && !rights::may_fill(draft.book, permit.holder(), group) {
                 return Err(DirectoryError::Refused(

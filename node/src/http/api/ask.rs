@@ -1,7 +1,7 @@
 //! One request to the administration interface as a handler sees it: what the path named, the permit the frame obtained,
 //! the body, and the shapes of answers.
 
-use http::header::{CONTENT_TYPE, LOCATION};
+use http::header::{CONTENT_TYPE, LOCATION, WARNING};
 use http::{HeaderValue, Method, StatusCode};
 use protocol::RepositoryName;
 use serde::Serialize;
@@ -48,8 +48,13 @@ impl<'a> Ask<'a> {
     /// # Errors
     /// 401 for who did not log in, 404 for what is absent or not theirs to know of, 403 for what they may know and not do.
     pub(in crate::http) fn open(call: &'a Call, matched: Matched, body: &'a mut Receiving) -> Result<Self, Error> {
+        Ok(Self { call, access: Self::access(call, &matched)?, matched, body })
+    }
+
+    /// What the route needs, with the errors of [`Ask::open`].
+    pub(super) fn access(call: &Call, matched: &Matched) -> Result<Access, Error> {
         let gate = call.gate();
-        let access = match matched.route.need {
+        Ok(match matched.route.need {
             Need::Nothing | Need::Handler => Access::Open,
             Need::LoggedIn if call.principal.is_anonymous() || !call.principal.scope_allows_administration() => {
                 return Err(unauthorized(call));
@@ -61,9 +66,8 @@ impl<'a> Ask<'a> {
             Need::System(permission) => Access::System(
                 gate.permit_system(&call.principal, permission).map_err(|denied| refused_by_system(call, denied))?,
             ),
-            Need::Project(permission) => Access::Project(project(call, &matched, permission)?),
-        };
-        Ok(Self { call, matched, body, access })
+            Need::Project(permission) => Access::Project(project(call, matched, permission)?),
+        })
     }
 
     /// Who is asking.
@@ -205,6 +209,16 @@ impl<'a> Ask<'a> {
         let mut response = Self::status(StatusCode::CREATED);
         if let Ok(location) = HeaderValue::try_from(location) {
             response.headers_mut().insert(LOCATION, location);
+        }
+        response
+    }
+
+    /// Tells of fields that were taken and have no effect. Clients send them along, so they can't be refused.
+    pub(crate) fn ignoring(mut response: Response, fields: &[(bool, &'static str)]) -> Response {
+        let why: Vec<_> = fields.iter().filter(|(is_given, _)| *is_given).map(|(_, why)| *why).collect();
+        if !why.is_empty() {
+            let warning = HeaderValue::try_from(format!("299 - \"{}\"", why.join("; ")));
+            response.headers_mut().extend(warning.map(|warning| (WARNING, warning)));
         }
         response
     }

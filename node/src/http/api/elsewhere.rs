@@ -129,13 +129,7 @@ fn may_reach(call: &Call, matched: &Matched, site: &NodeKey, body: &[u8]) -> Res
     if super::ask::changes(call.method()) && is_of_account {
         return Err(error::denied("only an authority changes accounts: repeat the request without naming a site"));
     }
-    let said: Value = serde_json::from_slice(body).unwrap_or_default();
-    let is_given = |field: &&str| said[*field].as_str().is_some_and(|secret| !secret.is_empty());
-    if let Some(field) = SECRETS_OF_AUTHORITIES.into_iter().find(is_given) {
-        return Err(error::denied(format!(
-            "{field} is not sent to a site that is no authority: leave it out, or repeat the request without naming a site"
-        )));
-    }
+    check_for_secrets(body)?;
     let Some(key) = matched.project(call.headers())? else { return Ok(()) };
     // A name that is hidden from the caller travels like an absent one, or the time of the answer would tell them apart.
     let is_known = call.gate().visible(&call.principal, |seen| match &key {
@@ -143,6 +137,24 @@ fn may_reach(call: &Call, matched: &Matched, site: &NodeKey, body: &[u8]) -> Res
         ProjectKey::Id(id) => u32::try_from(*id).is_ok_and(|id| seen.project_by_id(id).is_some()),
     });
     if is_known && !call.registry().site_covers_project(site, &key) { Err(error::not_found("project")) } else { Ok(()) }
+}
+
+/// Refuses a body that has a secret of the authorities, or that can't be searched for one.
+fn check_for_secrets(body: &[u8]) -> Result<(), Error> {
+    if body.trim_ascii().is_empty() {
+        return Ok(());
+    }
+    let said: Option<serde_json::Map<String, Value>> = error::body(body)?;
+    let is_given = |field: &&str| {
+        said.iter()
+            .flatten()
+            .any(|(name, value)| name.trim().eq_ignore_ascii_case(field) && !value.is_null() && value != "")
+    };
+    SECRETS_OF_AUTHORITIES.into_iter().find(is_given).map_or(Ok(()), |field| {
+        Err(error::denied(format!(
+            "{field} is not sent to a site that is no authority: leave it out, or repeat the request without naming a site"
+        )))
+    })
 }
 
 /// Has a site that administers the mesh make the change that this one may not.

@@ -221,3 +221,22 @@ fn every_secret_in_a_request_is_either_for_authorities_or_kept_by_the_site_that_
     }
     assert!(found > 20, "{found}");
 }
+
+#[test]
+fn a_body_that_may_hide_a_secret_is_not_sent_to_an_ordinary_site() {
+    for body in
+        ["", " \n", "null", r#"{"username": "x", "password": ""}"#, r#"{"password": null, "bind_password": "s"}"#]
+    {
+        assert!(check_for_secrets(body.as_bytes()).is_ok(), "{body}");
+    }
+    for body in [
+        r#"{"password": "s"}"#,
+        r#"{"password": "s",}"#,
+        "\u{feff}{\"password\": \"s\"}",
+        r#"{"Password": "s"}"#,
+        r#"{"password": 12345678}"#,
+        r#"["local", "x", "s"]"#,
+    ] {
+        assert!(check_for_secrets(body.as_bytes()).is_err(), "{body}");
+    }
+}

@@ -190,8 +190,11 @@ async fn update<K: GovernedResource>(ask: &mut Ask<'_>) -> Result<Response, Erro
     item_permit(ask, K::SPEC, Verb::Update)?;
     let change: K::Change = ask.read::<K::Update>().await?.into();
     let (id, permit) = item_permit(ask, K::SPEC, Verb::Update)?;
+    let ((scope, project), own) = (K::requested_scope(&change), project_id(&permit));
+    let moves = scope.is_some_and(|scope| scope == if own.is_some() { "g" } else { "p" })
+        || project.is_some_and(|project| project != 0 && Some(project) != own.map(i64::from));
     ask.call.registry().save_item::<K>(&permit, Some(id), change, &ask.call.id).await?;
-    Ok(Ask::done())
+    Ok(Ask::ignoring(Ask::done(), &[(moves, "scope and project_id are ignored: create a new item there instead")]))
 }
 
 async fn delete<K: GovernedResource>(ask: &Ask<'_>) -> Result<Response, Error> {

@@ -3,6 +3,7 @@
 use protocol::RepositoryName;
 use protocol::identity::NodeKey;
 
+use super::ask::Ask;
 use super::error;
 use super::route::{Matched, ProjectKey};
 use crate::fetch::FetchError;
@@ -14,11 +15,17 @@ use crate::registry::search::SearchTerms;
 const FROM_RECORDS: [&str; 4] = ["getRepository", "listTags", "getRepositoryTagHistory", "getHolders"];
 
 /// The operations that quote manifests, signatures or scan reports of a whole project, and of any project.
-const OF_PROJECT: [&str; 4] = ["listArtifactsOfProject", "listProjectFindings", "dryRunGates", "listHeldTags"];
-const OF_ANY_PROJECT: [&str; 2] = ["ListVulnerabilities", "downloadScanData"];
+const OF_PROJECT: [&str; 5] =
+    ["listArtifactsOfProject", "listProjectFindings", "getProjectSecuritySummary", "dryRunGates", "listHeldTags"];
+const OF_ANY_PROJECT: [&str; 3] = ["ListVulnerabilities", "getSecuritySummary", "downloadScanData"];
 
 /// Refuses a read that a site outside the regions has forwarded. Each site on the way asks this for the one before it.
 pub(super) fn check(call: &Call, matched: &Matched) -> Result<(), Error> {
+    // A caller without the route's permission learns nothing about policies.
+    check_regions(call, matched).map_err(|confined| Ask::access(call, matched).err().unwrap_or(confined))
+}
+
+fn check_regions(call: &Call, matched: &Matched) -> Result<(), Error> {
     let Some(through) = call.through() else { return Ok(()) };
     let (path, operation) = (matched.param("repository_name"), matched.route.operation);
     if operation == "searchContent" {
@@ -42,12 +49,14 @@ pub(super) fn check(call: &Call, matched: &Matched) -> Result<(), Error> {
     });
     let (Some(project), site) = (project, &through.caller.node) else { return Ok(()) };
     match path.map(|path| format!("{}/{path}", project.name).parse::<RepositoryName>()) {
-        Some(Ok(repository)) => Ok(call.registry().check_region_of(site, &repository).map_err(FetchError::from)?),
+        Some(Ok(repository)) if call.gate().visible(&call.principal, |seen| seen.has_rights_in(&repository)) => {
+            Ok(call.registry().check_region_of(site, &repository).map_err(FetchError::from)?)
+        }
         None if call.registry().confines_any(site, &project) => Err(error::denied(
             "a replication policy keeps content of this project out of the forwarding site's region: connect to this \
              site directly",
         )),
-        Some(Err(_)) | None => Ok(()),
+        Some(_) | None => Ok(()),
     }
 }
 

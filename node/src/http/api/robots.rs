@@ -292,7 +292,13 @@ pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let mut response = Ask::json(&made.ok_or_else(|| error::not_found("robot"))?)?;
     *response.status_mut() = StatusCode::CREATED;
     response.headers_mut().extend(std::mem::take(ask.created(&format!("/api/v2.0/robots/{id}")).headers_mut()));
-    Ok(response)
+    Ok(Ask::ignoring(
+        response,
+        &[(
+            asked.secret.is_some_and(|secret| !secret.reveal().is_empty()),
+            "secret is ignored: set one with PATCH /robots/ID",
+        )],
+    ))
 }
 
 pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {

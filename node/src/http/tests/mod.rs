@@ -32,6 +32,7 @@ mod reach;
 mod read_only;
 mod registries;
 mod search;
+mod second_ways;
 mod sendfile;
 mod sessions;
 mod set_tag;

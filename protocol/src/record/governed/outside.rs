@@ -66,7 +66,7 @@ pub struct OutsideAccount {
     pub login: String,
     /// The person's groups there.
     pub groups: BTreeSet<OutsideGroupKey>,
-    /// Whether the account is an administrator because the source says so.
+    /// Whether the account is an administrator because the source says so, or was until the source refused the person.
     pub administrator: bool,
     /// Why the source refuses the person; `None`: it accepts them.
     pub refused: Option<SourceRefusal>,

@@ -7,6 +7,7 @@ use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ground::workers::breathe;
+use ground::workers::places::Party;
 use protocol::Timestamp;
 use scanners::ScanReport;
 use wire::findings::{ScanDataExportExecution, ScanDataExportRequest};
@@ -71,6 +72,7 @@ pub enum ExportError {
 #[derive(Clone, Debug)]
 pub(super) struct Export {
     owner: PrincipalKind,
+    party: Party,
     project: u32,
     criteria: ScanDataExportRequest,
     made: Timestamp,
@@ -152,18 +154,19 @@ impl Registry {
             end_time: wire::time(made),
             file_present: true,
         };
+        let party = self.party_of(owner, None);
         let mut exports = self.exports();
-        exports.insert(0, Export { owner, project: permit.project().settings.id, criteria, made, shown });
+        exports.insert(0, Export { owner, party, project: permit.project().settings.id, criteria, made, shown });
         let mut own = 0;
         exports.retain(|export| {
             own += usize::from(export.owner == owner);
             export.owner != owner || own <= MAX_EACH
         });
         if exports.len() > MAX_ALL {
-            // The project with the most gives way: one account can have many robots.
-            let mut counts = HashMap::<u32, usize>::new();
-            exports.iter().for_each(|export| *counts.entry(export.project).or_default() += 1);
-            let oldest_of_most = (0..exports.len()).max_by_key(|at| counts.get(&exports[*at].project));
+            // The party with the most gives way: one account can have many robots.
+            let mut counts = HashMap::<Party, usize>::new();
+            exports.iter().for_each(|export| *counts.entry(export.party).or_default() += 1);
+            let oldest_of_most = (0..exports.len()).max_by_key(|at| counts.get(&exports[*at].party));
             exports.remove(oldest_of_most.unwrap_or(MAX_ALL));
         }
         Ok(id)

@@ -7,9 +7,10 @@ use protocol::record::governed::Label;
 use wire::content::LabelReq;
 
 use super::FieldInput::Text;
+use super::replication_rule::rule_that_needs;
 use super::{
-    FieldSpec, GovernedPermit, GovernedResource, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
-    SecretRules, assign, invalid,
+    FieldSpec, GovernedPermit, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes,
+    KindSpec, SecretRules, assign, invalid,
 };
 use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, Wording, stored_by_id};
 use crate::policy::Resource;
@@ -78,8 +79,14 @@ impl GovernedResource for LabelKind {
         Ok(())
     }
 
-    fn in_use(_: &DirectorySnapshot, _: &Label) -> Option<String> {
-        None
+    fn check(context: &ItemContext<'_>, old: Option<&Label>, new: &Label) -> Result<(), DirectoryError> {
+        let needed =
+            old.filter(|old| old.name != new.name).and_then(|old| rule_that_needs(context.book, context.scope, old));
+        needed.map_or(Ok(()), |why| Err(DirectoryError::InUse(why)))
+    }
+
+    fn in_use(book: &DirectorySnapshot, label: &Label) -> Option<String> {
+        rule_that_needs(book, book.items().scopes_of(RecordKind::LABEL, label.id).next()?, label)
     }
 
     async fn show(_: &Registry, label: &Label, project: Option<u32>) -> Result<Self::Answer, DirectoryError> {
@@ -110,7 +117,9 @@ impl GovernedResource for LabelKind {
     ) -> Result<(), DirectoryError> {
         let act = registry.act(permit.actor(), request);
         let batch = |draft: &mut DirectoryDraft<'_>| {
-            permit.recheck(draft.book).map(|()| draft.forget_places_of(label.id, BATCH))
+            permit.recheck(draft.book)?;
+            Self::in_use(draft.book, label).map_or(Ok(()), |why| Err(DirectoryError::InUse(why)))?;
+            Ok::<_, DirectoryError>(draft.forget_places_of(label.id, BATCH))
         };
         while registry.directory.change(&act, batch).await? > 0 {}
         Ok(())

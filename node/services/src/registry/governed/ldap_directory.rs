@@ -18,7 +18,7 @@ use super::{
 use crate::auth::Authenticator;
 use crate::auth::ldap::{LdapServer, is_filter};
 use crate::directory::dn::{is_attribute, normal_dn};
-use crate::directory::{DirectoryError, DirectorySnapshot, LOCAL_SOURCE, Wording, stored_by_id};
+use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, LOCAL_SOURCE, Wording, stored_by_id};
 use crate::policy::Resource;
 use crate::registry::Registry;
 
@@ -141,6 +141,15 @@ impl GovernedResource for LdapDirectoryKind {
         Wording::text("a directory's description", 1024).check(&directory.description)?;
         check_connection(directory)?;
         check_searches(directory)
+    }
+
+    fn with_record(
+        draft: &mut DirectoryDraft<'_>,
+        old: Option<&LdapDirectory>,
+        new: &LdapDirectory,
+    ) -> Result<(), DirectoryError> {
+        let lost_group = old.is_some_and(|old| !old.admin_groups.is_subset(&new.admin_groups));
+        draft.follow_source(SourceId::Ldap(new.id), (&new.name, new.disabled), lost_group.then_some(&new.admin_groups))
     }
 
     fn in_use(book: &DirectorySnapshot, directory: &LdapDirectory) -> Option<String> {

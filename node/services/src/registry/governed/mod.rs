@@ -186,6 +186,18 @@ pub trait GovernedResource: Sized + 'static {
         ready(())
     }
 
+    /// Writes what follows for other things when the item's record is written, in the same transaction.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    fn with_record(
+        _draft: &mut DirectoryDraft<'_>,
+        _old: Option<&Self::Item>,
+        _new: &Self::Item,
+    ) -> Result<(), DirectoryError> {
+        Ok(())
+    }
+
     /// Writes what a request asks for beside the item, in the same transaction. Returns whether it wrote a record.
     ///
     /// # Errors

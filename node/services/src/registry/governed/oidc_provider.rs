@@ -1,6 +1,8 @@
 //! `OpenID` Connect providers. Only administrators see or change them. The client secret is used only with the issuer, the
 //! client and the certificate check that it was given for.
 
+use std::collections::BTreeSet;
+
 use protocol::record::RecordKind;
 use protocol::record::governed::{OidcProvider, SourceId};
 use wire::Hidden;
@@ -12,11 +14,11 @@ use super::{
     FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
     SECRET_MASK, SecretChange, SecretRules, assign, check_short_name, invalid, read_period, show_period,
 };
-use crate::directory::{DirectoryError, DirectorySnapshot, Wording, stored_by_id};
+use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, Wording, stored_by_id};
 use crate::policy::Resource;
 use crate::registry::Registry;
 use crate::registry::oidc::issuer::{check_certificates, check_issuer_url};
-use crate::registry::oidc::person::group_filter;
+use crate::registry::oidc::person::{group_filter, groups_claim};
 use crate::registry::oidc::refresh::period as refresh_period;
 
 /// The most administrator groups, and the most further parameters.
@@ -140,6 +142,18 @@ impl GovernedResource for OidcProviderKind {
         Self::check_issuer_stays(context.book, old, new)
     }
 
+    fn with_record(
+        draft: &mut DirectoryDraft<'_>,
+        old: Option<&OidcProvider>,
+        new: &OidcProvider,
+    ) -> Result<(), DirectoryError> {
+        let is_other_claim = old.is_some_and(|old| groups_claim(old) != groups_claim(new));
+        let lost_group = old.is_some_and(|old| !old.admin_groups.is_subset(&new.admin_groups));
+        let none = BTreeSet::new();
+        let remaining = if is_other_claim { Some(&none) } else { lost_group.then_some(&new.admin_groups) };
+        draft.follow_source(SourceId::Oidc(new.id), (&new.name, new.disabled), remaining)
+    }
+
     fn in_use(book: &DirectorySnapshot, provider: &OidcProvider) -> Option<String> {
         book.source_in_use(SourceId::Oidc(provider.id), provider.disabled)
     }
@@ -207,7 +221,7 @@ impl OidcProviderKind {
         },
     };
 
-    pub(in crate::registry) fn check_issuer_stays(
+    fn check_issuer_stays(
         book: &DirectorySnapshot,
         old: Option<&OidcProvider>,
         new: &OidcProvider,

@@ -272,6 +272,7 @@ impl Registry {
             }
             if writes_record {
                 new = draft.save_item(scope, old, new)?;
+                K::with_record(draft, old, &new)?;
             }
             if K::with_save(draft, &change, &new)? && is_local {
                 return Err(needs_two_requests(K::SPEC.noun));
@@ -292,6 +293,25 @@ impl Registry {
         };
         K::after_change(self, id);
         Ok(id)
+    }
+
+    /// Checks and writes an item that one of Harbor's forms describes, by the same rules as [`Registry::save_item`].
+    pub(in crate::registry) fn save_in_draft<K: GovernedResource>(
+        &self,
+        draft: &mut DirectoryDraft<'_>,
+        scope: Option<ScopeId>,
+        old: Option<&K::Item>,
+        new: K::Item,
+    ) -> Result<K::Item, DirectoryError> {
+        let (book, now) = (draft.book, draft.now);
+        check_among_others::<K>(book, scope, old, &new)?;
+        K::check(
+            &ItemContext { book, scope, is_administrator: false, reaches_all: false, registry: self, now },
+            old,
+            &new,
+        )?;
+        let new = draft.save_item(scope, old, new)?;
+        K::with_record(draft, old, &new).map(|()| new)
     }
 
     /// The item that [`Registry::save_item`] would save, after the same checks. A new one has the id 0.

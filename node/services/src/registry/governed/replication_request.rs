@@ -44,6 +44,12 @@ pub(super) fn merge(change: &RuleChange, rule: &mut ReplicationRule) -> Result<(
     let body = &change.body;
     let is_whole = body.src_registry.is_some() || body.dest_registry.is_some();
     if is_whole {
+        // Answers have both forms, and clients send them back. A short filter alone would be dropped, and more be copied.
+        let patterns = [&body.repositories, &body.tags, &body.except_tags].into_iter().flatten();
+        let mut short = patterns.chain([&body.labels, &body.except_labels].into_iter().flatten().flatten());
+        if body.filters.is_none() && short.any(|value| !value.is_empty()) {
+            return Err(invalid("with src_registry or dest_registry, give filters; short fields go with from or to"));
+        }
         let id_of = |side: Option<wire::replication::ReplicationRegistryRef>| side?.id.filter(|id| *id != 0);
         let (upstream, pulls) = match (id_of(body.src_registry), id_of(body.dest_registry)) {
             (Some(id), None) => (id, true),

@@ -1,8 +1,10 @@
 //! Replication rules: what is copied to or from an upstream. Harbor's API calls them replication policies. They are run by
 //! `registry/outside`.
 
+use std::collections::BTreeSet;
+
 use protocol::Timestamp;
-use protocol::record::governed::{ReplicationRule, RuleFilterKind, RuleTrigger};
+use protocol::record::governed::{Label, ReplicationRule, RuleFilterKind, RuleTrigger};
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind, ScopeId};
 use wire::replication::{ReplicationPolicy, ReplicationPolicyReq, ReplicationTrigger, ReplicationTriggerSettings};
@@ -104,6 +106,32 @@ const FIELDS: &[FieldSpec] = &[
     .flag("runs-at"),
 ];
 
+/// The labels of this registry by which a rule keeps images from being sent.
+fn excluding_labels(rule: &ReplicationRule) -> BTreeSet<String> {
+    let selection = RuleSelection::of(rule).ok().filter(|_| !rule.pulls);
+    selection.iter().flat_map(RuleSelection::excluding_labels).cloned().collect()
+}
+
+fn has_label(book: &DirectorySnapshot, name: &str) -> bool {
+    let mut scopes = book.items().projects_with(RecordKind::LABEL).map(Some).chain([None]);
+    scopes.any(|scope| Label::all(book, scope).iter().any(|label| label.name == name))
+}
+
+/// Why a label can't lose its name now: a rule would then send the images that it keeps back.
+pub(super) fn rule_that_needs(book: &DirectorySnapshot, scope: Option<ScopeId>, label: &Label) -> Option<String> {
+    let project = scope.and_then(|scope| book.project_of(&scope));
+    let needs = |rule: &ReplicationRule| {
+        excluding_labels(rule).contains(&label.name)
+            && project.is_none_or(|it| RuleSelection::of(rule).is_ok_and(|rule| rule.may_take_from(it.name.as_str())))
+    };
+    ReplicationRule::all(book, None).iter().any(needs).then(|| {
+        format!(
+            "a replication rule leaves out images with the label {}: an administrator has to change it first",
+            label.name
+        )
+    })
+}
+
 impl GovernedResource for ReplicationRuleKind {
     const SPEC: &'static KindSpec = &KindSpec {
         record: RecordKind::REPLICATION_RULE,
@@ -188,6 +216,12 @@ impl GovernedResource for ReplicationRuleKind {
         let upstream = context.book.upstreams().get(rule.upstream).ok_or_else(unknown)?;
         if rule.pulls && upstream.kind != "harbor" && RuleSelection::of(rule).is_ok_and(|it| it.needs_labels()) {
             return Err(invalid("a pull rule can filter by labels only at an upstream of the type harbor"));
+        }
+        let before = old.map(excluding_labels).unwrap_or_default();
+        if let Some(label) = excluding_labels(rule).difference(&before).find(|name| !has_label(context.book, name)) {
+            return Err(invalid(format!(
+                "there is no label {label:?}, so the rule would leave nothing out: create it first"
+            )));
         }
         if rule.trigger == RuleTrigger::Scheduled {
             let wrong = |why| invalid(format!("the schedule {:?} is {why}", rule.cron));

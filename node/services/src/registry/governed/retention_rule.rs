@@ -218,7 +218,7 @@ impl GovernedResource for RetentionRuleKind {
         let all = <RetentionRule as crate::directory::StoredItem>::all(context.book, context.scope).into_iter();
         let others = all.filter(|rule| old.is_none_or(|old| old.id != rule.id));
         selection::check_total(others.map(|rule| rule.selection), &new.selection)?;
-        selection::check_below_project(context, old.map(|old| &old.selection), &new.selection)
+        selection::check_below_project((context.book, context.scope), old.map(|old| &old.selection), &new.selection)
     }
 
     fn in_use(_: &DirectorySnapshot, _: &RetentionRule) -> Option<String> {

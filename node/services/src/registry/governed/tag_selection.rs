@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use protocol::record::ScopeId;
 use protocol::record::governed::TagSelection;
 use protocol::selection::TagSelector;
 
 use super::FieldInput::{Set, Switch, Text};
-use super::{FieldSpec, ItemContext, invalid};
-use crate::directory::DirectoryError;
+use super::{FieldSpec, invalid};
+use crate::directory::{DirectoryError, DirectorySnapshot};
 
 /// The most patterns of a rule, with those that braces give, and the most bytes of them all. Tag writes evaluate them.
 const MAX_PATTERNS: usize = 256;
@@ -57,7 +58,7 @@ pub(in crate::registry) fn check(selection: &TagSelection) -> Result<(), Directo
 }
 
 /// Refuses a selection that makes a project's rules of one kind too costly to evaluate. `others`: those of its other rules.
-pub(super) fn check_total(
+pub(in crate::registry) fn check_total(
     others: impl Iterator<Item = TagSelection>,
     new: &TagSelection,
 ) -> Result<(), DirectoryError> {
@@ -72,12 +73,12 @@ pub(super) fn check_total(
 }
 
 /// Refuses a new pattern of repositories that repeats the project: it would silently match nothing.
-pub(super) fn check_below_project(
-    context: &ItemContext<'_>,
+pub(in crate::registry) fn check_below_project(
+    (book, scope): (&DirectorySnapshot, Option<ScopeId>),
     old: Option<&TagSelection>,
     new: &TagSelection,
 ) -> Result<(), DirectoryError> {
-    let Some(project) = context.scope.and_then(|scope| context.book.project_of(&scope)) else { return Ok(()) };
+    let Some(project) = scope.and_then(|scope| book.project_of(&scope)) else { return Ok(()) };
     let is_new = |pattern: &&String| old.is_none_or(|old| patterns(old).all(|known| known != *pattern));
     for pattern in new.repositories.iter().chain(&new.except_repositories).filter(is_new) {
         if let Some(below) = pattern.strip_prefix(project.name.as_str()).and_then(|rest| rest.strip_prefix('/')) {

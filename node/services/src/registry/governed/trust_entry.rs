@@ -80,6 +80,19 @@ fn dependants(book: &DirectorySnapshot, scope: Option<ScopeId>, entry: &TrustEnt
     is_named.then(|| format!("a gate names {}: change the gate first, or revoke the entry", entry.name))
 }
 
+/// Why an entry must stay as the last of its format: without any, Harbor's switch would accept every signature.
+fn last_of_its_format(book: &DirectorySnapshot, scope: Option<ScopeId>, entry: &TrustEntry) -> Option<String> {
+    let format = format_of_kind(entry.kind);
+    let (switch, _) = CONTENT_TRUST.into_iter().find(|(_, of)| *of == format)?;
+    let has_other =
+        |scope| TrustEntry::all(book, scope).iter().any(|it| it.id != entry.id && format_of_kind(it.kind) == format);
+    let mut projects = book.projects().filter(|project| scope.is_none_or(|scope| scope == project.scope));
+    let is_last = !has_other(None)
+        && projects
+            .any(|it| it.settings.metadata.get(switch).is_some_and(|on| on == "true") && !has_other(Some(it.scope)));
+    is_last.then(|| format!("{switch} is on, and this is its last trust entry: add another first, or revoke it"))
+}
+
 impl GovernedResource for TrustEntryKind {
     const SPEC: &'static KindSpec = &KindSpec {
         record: RecordKind::TRUST_ENTRY,
@@ -161,29 +174,16 @@ impl GovernedResource for TrustEntryKind {
     }
 
     fn check(context: &ItemContext<'_>, old: Option<&TrustEntry>, new: &TrustEntry) -> Result<(), DirectoryError> {
-        if old.is_some_and(|old| old.name == new.name) {
-            return Ok(());
-        }
-        old.and_then(|old| dependants(context.book, context.scope, old))
-            .map_or(Ok(()), |why| Err(DirectoryError::InUse(why)))
+        let Some(old) = old else { return Ok(()) };
+        let named = dependants(context.book, context.scope, old).filter(|_| old.name != new.name);
+        let is_other_format = format_of_kind(old.kind) != format_of_kind(new.kind);
+        let last = || is_other_format.then(|| last_of_its_format(context.book, context.scope, old)).flatten();
+        named.or_else(last).map_or(Ok(()), |why| Err(DirectoryError::InUse(why)))
     }
 
     fn in_use(book: &DirectorySnapshot, entry: &TrustEntry) -> Option<String> {
         let scope = book.items().scopes_of(RecordKind::TRUST_ENTRY, entry.id).next()?;
-        // Without any entry, Harbor's switch would accept every signature.
-        let format = format_of_kind(entry.kind);
-        let (switch, _) = CONTENT_TRUST.into_iter().find(|(_, of)| *of == format)?;
-        let has_other = |scope| {
-            TrustEntry::all(book, scope).iter().any(|it| it.id != entry.id && format_of_kind(it.kind) == format)
-        };
-        let mut projects = book.projects().filter(|project| scope.is_none_or(|scope| scope == project.scope));
-        let is_last = !has_other(None)
-            && projects.any(|it| {
-                it.settings.metadata.get(switch).is_some_and(|on| on == "true") && !has_other(Some(it.scope))
-            });
-        let last = is_last
-            .then(|| format!("{switch} is on, and this is its last trust entry: add another first, or revoke it"));
-        dependants(book, scope, entry).or(last)
+        dependants(book, scope, entry).or_else(|| last_of_its_format(book, scope, entry))
     }
 
     async fn show(_: &Registry, entry: &TrustEntry, project: Option<u32>) -> Result<TrustEntryInfo, DirectoryError> {

@@ -10,7 +10,7 @@ use super::{
     SecretRules, assign, check_short_name, invalid,
 };
 use crate::auth::jwt::KeySet;
-use crate::auth::{robot_prefix, workload};
+use crate::auth::workload;
 use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, Wording};
 use crate::policy::Resource;
 use crate::registry::Registry;
@@ -113,7 +113,7 @@ impl GovernedResource for WorkloadTrustKind {
         let (book, robot) = (context.book, &new.robot);
         let is_new_robot = old.is_none_or(|old| old.robot != *robot || old.disabled);
         if book.scope_of_trust(new).is_none() || (is_new_robot && !new.disabled && book.robot_of(robot).is_none()) {
-            return Err(invalid(match robot.strip_prefix(&robot_prefix(book)) {
+            return Err(invalid(match robot.strip_prefix(&book.robot_prefix()) {
                 Some(short) => format!("name the robot without its prefix: {short}"),
                 None => format!("there is no robot {robot:?}: create it first, and name it as NAME or PROJECT+NAME"),
             }));

@@ -123,7 +123,7 @@ impl Registry {
         let mut new = old.cloned().unwrap_or_else(|| LdapDirectory { name: NAME.into(), ..LdapDirectory::default() });
         LdapDirectoryKind::apply(&request, &mut new)?;
         if old != Some(&new) {
-            new = draft.save_item(None, old, new)?;
+            new = self.save_in_draft::<LdapDirectoryKind>(draft, None, old, new)?;
         }
         let slot = Authenticator::search_password_slot(&new);
         if let Some(password) = password {

@@ -11,8 +11,9 @@ use crate::auth::ldap::{GroupParents, LdapFailure, LdapGroup, LdapSession};
 use crate::auth::outside::refusal_words;
 use crate::auth::{Actor, Authenticator};
 use crate::directory::dn::normal_dn;
-use crate::directory::{DirectoryError, LDAP_GROUP, group_key};
+use crate::directory::{DirectoryError, DirectorySnapshot, LDAP_GROUP, group_key};
 use crate::policy::{ProjectPermit, SystemPermit, rights};
+use crate::registry::members::{check_role, onboarded_group_name};
 use crate::registry::{MemberSelector, Registry};
 
 /// The most people or groups that one search of one directory returns.
@@ -183,12 +184,17 @@ impl Registry {
         &self,
         permit: &ProjectPermit,
         auth: &Authenticator,
-        who: MemberSelector,
+        (who, role): (MemberSelector, u32),
         request: &Arc<str>,
     ) -> Result<MemberSelector, SourceRequestError> {
-        if !self.directory.may_govern() || self.directory.read(|book| who.find(book).is_ok()) {
+        let is_unknown = |book: &DirectorySnapshot| {
+            matches!(who.find(book), Err(DirectoryError::Absent(_))) && book.ldap_directories().next().is_some()
+        };
+        if !self.directory.may_govern() || !self.directory.read(is_unknown) {
             return Ok(who);
         }
+        // A request that will be refused leaves no account or group behind.
+        self.directory.read(|book| check_role(book, permit, role))?;
         let is_administrator = self.directory.read(|book| rights::is_administrator(book, permit.holder()));
         match Box::pin(self.import_member(permit, auth, who, request)).await {
             // The reason names the directory's servers and accounts, and anybody can have a project.
@@ -210,7 +216,8 @@ impl Registry {
     ) -> Result<MemberSelector, SourceRequestError> {
         if let MemberSelector::UserNamed(name) = &who {
             let name = self.import_person(permit.actor(), auth, name, request).await?;
-            return Ok(name.map_or(who, MemberSelector::UserNamed));
+            let id = name.and_then(|name| self.directory.read(|book| Some(book.user(&name)?.is.id)));
+            return Ok(id.map_or(who, MemberSelector::User));
         }
         let MemberSelector::GroupOf(dn) = &who else { return Ok(who) };
         let Some(source) = self.directory.read(|book| book.implied_source(LDAP_GROUP, dn))? else { return Ok(who) };
@@ -225,9 +232,8 @@ impl Registry {
         let Some(group) = found.await? else { return Ok(who) };
         let act = self.act(permit.actor(), request);
         let create = self.directory.change(&act, |draft| {
-            let names = [group.name.clone(), format!("{}@{}", group.name, directory.name)];
-            let free = names.iter().find(|name| draft.book.group(name).is_none()).unwrap_or(dn);
-            draft.create_outside_group(free, source, dn)
+            let name = onboarded_group_name(draft.book, permit, &group.name, source);
+            draft.create_outside_group(if draft.book.group(&name).is_none() { &name } else { dn }, source, dn)
         });
         Ok(MemberSelector::Group(create.await?))
     }

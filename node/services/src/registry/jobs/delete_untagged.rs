@@ -77,6 +77,13 @@ pub(super) async fn delete(
     age: Period,
     project: Option<ProjectName>,
 ) -> Result<u64, InternalFault> {
+    if let Some(name) = project.as_ref().filter(|name| registry.project_of_job(job, name).is_none()) {
+        tracing::warn!(project = %name, "a job names a project that is gone: no untagged manifests are deleted");
+        job.log(format!(
+            "the project {name} is gone, or newer than this job's schedule: no untagged manifests are deleted"
+        ));
+        return Ok(0);
+    }
     let untagged = UntaggedFilter { older_than: age.0.saturating_add(registry.now().since(job.created())), project };
     let stop = || job.should_stop() || registry.is_read_only();
     let deleted = registry.delete_untagged(&untagged, false, &job.act(), &stop).await?;

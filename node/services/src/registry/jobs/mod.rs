@@ -16,14 +16,16 @@ use std::sync::Arc;
 
 use ground::config::Config;
 use ground::telemetry::Metrics;
+use protocol::ProjectName;
 use serde_json::{Value, json};
 use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::{MetaError, Operation};
-use wire::jobs::{JobInfo, JobRequest, JobSchedule, JobScheduleRequest};
+use wire::jobs::{JobInfo, JobRequest, JobSchedule, JobScheduleRequest, JobTrigger};
 
 use super::Registry;
 use crate::auth::Actor;
-use crate::jobs::{JobError, JobKindEntry, JobTiming, Jobs};
+use crate::directory::ProjectEntry;
+use crate::jobs::{JobError, JobHandle, JobKindEntry, JobTiming, Jobs};
 use crate::policy::AdminPermit;
 
 pub use gc_view::GcOptions;
@@ -69,6 +71,14 @@ impl Registry {
         self.upkeep.jobs().start_only(self.is_read_only().then_some(WHILE_READ_ONLY));
         self.upkeep.jobs().tick(self).await;
         self.start_due_replication().await;
+    }
+
+    /// The project that a job names. A project that took the name after the job or its schedule was given is another one.
+    pub(super) fn project_of_job(&self, job: &JobHandle, name: &ProjectName) -> Option<Arc<ProjectEntry>> {
+        let info = job.info();
+        let schedule = self.upkeep.jobs().stored_schedule(&info.kind).filter(|_| info.trigger == JobTrigger::Schedule);
+        let given = schedule.map_or(job.created(), |schedule| schedule.updated);
+        self.directory.read(|book| book.project(name).filter(|project| project.settings.created <= given).cloned())
     }
 
     /// The jobs of this site. Their parameters and logs name private things, so they are for administrators only.

@@ -13,6 +13,7 @@ use crate::directory::{
 };
 use crate::policy::ProjectPermit;
 use crate::registry::governed::{GovernedResource, OidcProviderKind, invalid};
+use crate::registry::members::{check_role, onboarded_group_name};
 use crate::registry::{MemberSelector, Registry};
 
 /// The setting that is never shown.
@@ -87,7 +88,7 @@ impl Registry {
     pub async fn onboard_provider_group(
         &self,
         permit: &ProjectPermit,
-        name: String,
+        (name, role): (String, u32),
         request: &Arc<str>,
     ) -> Result<MemberSelector, DirectoryError> {
         let Some(source) = self.directory.read(|book| book.implied_source(OIDC_GROUP, &name))? else {
@@ -101,9 +102,8 @@ impl Registry {
                 let why = format!("this mesh has {MAX_ONBOARDED} groups: an administrator has to create further ones");
                 return Err(DirectoryError::Refused(why));
             }
-            let longer = format!("{name}@{}", draft.book.source_state(source).unwrap_or_default().0);
-            let free = if draft.book.group(&name).is_none() { &name } else { &longer };
-            draft.create_outside_group(free, source, &name)
+            check_role(draft.book, permit, role)?;
+            draft.create_outside_group(&onboarded_group_name(draft.book, permit, &name, source), source, &name)
         };
         self.directory.change(&self.act(permit.actor(), request), find_or_create).await.map(MemberSelector::Group)
     }
@@ -137,9 +137,8 @@ impl Registry {
         let fresh = || OidcProvider { name: HARBOR_PROVIDER.into(), ..OidcProvider::default() };
         let mut new = old.cloned().unwrap_or_else(fresh);
         OidcProviderKind::apply(&request, &mut new)?;
-        OidcProviderKind::check_issuer_stays(book, old, &new)?;
         if old != Some(&new) {
-            new = draft.save_item(None, old, new)?;
+            new = self.save_in_draft::<OidcProviderKind>(draft, None, old, new)?;
         }
         let slot = OidcProviderKind::SECRET_RULES.slot(&new);
         if let Some(secret) = secret {

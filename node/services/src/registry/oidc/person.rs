@@ -27,7 +27,7 @@ pub(in crate::registry) fn group_filter(provider: &OidcProvider) -> Result<Optio
         .transpose()
 }
 
-pub(super) fn groups_claim(provider: &OidcProvider) -> &str {
+pub(in crate::registry) fn groups_claim(provider: &OidcProvider) -> &str {
     if provider.groups_claim.is_empty() { "groups" } else { &provider.groups_claim }
 }
 

@@ -49,6 +49,16 @@ impl RuleSelection {
         self.labels.iter().all(|(labels, excludes)| labels.iter().all(|label| has.contains(label)) != *excludes)
     }
 
+    /// The labels by which it leaves artifacts out.
+    pub(in crate::registry) fn excluding_labels(&self) -> impl Iterator<Item = &String> {
+        self.labels.iter().filter(|(_, excludes)| *excludes).flat_map(|(labels, _)| labels)
+    }
+
+    /// Whether it may select repositories of this project.
+    pub(in crate::registry) fn may_take_from(&self, project: &str) -> bool {
+        self.exact_projects().is_none_or(|projects| projects.contains(&project))
+    }
+
     /// Whether it looks at labels.
     pub(in crate::registry) fn needs_labels(&self) -> bool {
         !self.labels.is_empty()

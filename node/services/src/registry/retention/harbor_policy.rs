@@ -17,6 +17,7 @@ use crate::directory::{DirectoryDraft, DirectoryError, ProjectChange, ProjectEnt
 use crate::jobs::JobTiming;
 use crate::policy::{ProjectPermit, Resource, Verb};
 use crate::registry::Registry;
+use crate::registry::governed::tag_selection::{check_below_project, check_total};
 use crate::registry::governed::{GovernedResource as _, ImmutableRuleKind, RetentionRuleKind};
 use crate::registry::metadata::RETENTION_SCHEDULE;
 use crate::registry::projects::still;
@@ -66,6 +67,8 @@ fn replace_rules(
     let is_shown_as =
         |old: &RetentionRule, new: &RetentionRule| read_retention(&show_retention(old)).is_ok_and(|it| it == *new);
     let same: Vec<_> = wanted.iter().map(|(_, new)| take(&|old| is_shown_as(old, new))).collect();
+    // The rules replace each other, so their total is checked here, and not against those that are stored.
+    let (mut selections, mut is_changed) = (Vec::new(), false);
     for (((id, new), same), position) in wanted.iter().zip(same).zip(1..) {
         let old = same.clone().or_else(|| take(&|old| Some(old.id.into()) == *id));
         let rule = match (same, &old) {
@@ -76,12 +79,16 @@ fn replace_rules(
             (None, None) => RetentionRule { name: free_name(&mut names), ..new.clone() },
         };
         let rule = RetentionRule { position, unclear: false, ..rule };
+        let before = old.as_ref().map(|old| &old.selection);
+        check_below_project((draft.book, scope), before, &rule.selection)?;
+        is_changed |= before != Some(&rule.selection);
+        selections.push(rule.selection.clone());
         if old.as_ref() != Some(&rule) {
             draft.save_item(scope, old.as_ref(), rule)?;
         }
     }
     unused.iter().for_each(|rule| draft.remove_item(scope, rule));
-    Ok(())
+    selections.pop().filter(|_| is_changed).map_or(Ok(()), |last| check_total(selections.into_iter(), &last))
 }
 
 impl Registry {
@@ -196,7 +203,7 @@ impl Registry {
             if old.is_none() && all.iter().any(|other| other.selection == rule.selection) {
                 return Err(DirectoryError::Exists(format!("an {noun} for these tags")));
             }
-            Ok(draft.save_item(scope, old, rule)?.id)
+            Ok(self.save_in_draft::<ImmutableRuleKind>(draft, scope, old, rule)?.id)
         };
         self.directory.change(&self.act(permit.actor(), request), decide).await
     }

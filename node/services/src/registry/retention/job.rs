@@ -83,11 +83,9 @@ impl JobKind for RetentionJob {
     };
 
     async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<RetentionTotals, RetentionError> {
-        let project = registry.directory.read(|book| book.project(&self.project).cloned());
+        let project = registry.project_of_job(job, &self.project);
         let project = project.filter(|it| self.scope.as_ref().is_none_or(|scope| *scope == it.scope.to_string()));
-        // A later project of the same name is another one.
-        let project =
-            project.filter(|it| it.settings.created <= job.created()).ok_or(DirectoryError::Absent("project"))?;
+        let project = project.ok_or(DirectoryError::Absent("project"))?;
         if let Some(why) = registry.retention_obstacle(&project).filter(|_| !self.dry_run) {
             return Err(JobError::Conflict(why).into());
         }

@@ -80,9 +80,9 @@ pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, 
     let is_of_provider =
         asked.member_group.is_some_and(|group| group.group_type == Some(crate::directory::OIDC_GROUP.into()));
     let who = if let (MemberSelector::GroupNamed(name), true) = (&who, is_of_provider) {
-        Box::pin(registry.onboard_provider_group(ask.project()?, name.clone(), &ask.call.id)).await?
+        Box::pin(registry.onboard_provider_group(ask.project()?, (name.clone(), role), &ask.call.id)).await?
     } else {
-        Box::pin(registry.onboard_member(ask.project()?, auth, who, &ask.call.id)).await?
+        Box::pin(registry.onboard_member(ask.project()?, auth, (who, role), &ask.call.id)).await?
     };
     let made = registry.add_member(ask.project()?, &who, None, role, &ask.call.id).await?;
     let project = ask.matched.param("project_name_or_id").unwrap_or_default();

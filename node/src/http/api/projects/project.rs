@@ -135,7 +135,9 @@ pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, 
     };
     let made = ask.call.registry().create_project(&permit, new, &ask.call.id).await?;
     let place = if by_name { made.name.to_string() } else { made.settings.id.to_string() };
-    Ok(ask.created(&format!("/api/v2.0/projects/{place}")))
+    let is_ignored = asked.storage_limit.is_some_and(|bytes| bytes != 0) && quota.is_none();
+    let ignored = [(is_ignored, "storage_limit is ignored: only system administrators set quotas")];
+    Ok(Ask::ignoring(ask.created(&format!("/api/v2.0/projects/{place}")), &ignored))
 }
 
 /// The registries a client names for a project, by id, in their order; `None`: it says nothing about that.
@@ -362,7 +364,15 @@ pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, 
     let mut change = wanted(&asked)?;
     stand_for(ask, &asked, Some(ask.project()?.project()), &mut change)?;
     ask.call.registry().change_project(ask.project()?, change, &ask.call.id).await?;
-    Ok(Ask::done())
+    let name = ask.project()?.name().as_str();
+    let ignored = [
+        (
+            asked.project_name.is_some_and(|it| !it.is_empty() && it != name),
+            "project_name is ignored: a project can't be renamed",
+        ),
+        (asked.storage_limit.is_some_and(|bytes| bytes != 0), "storage_limit is ignored: change a quota under /quotas"),
+    ];
+    Ok(Ask::ignoring(Ask::done(), &ignored))
 }
 
 pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {

@@ -1,0 +1,92 @@
+//! A rule holds on every way to the same change, and a name does not carry a rule over to something else.
+
+use serde_json::{Value, json};
+
+use super::Edge;
+use super::asking::{PILOT, basic_of, number};
+use super::programs::{made, robot, within};
+
+#[tokio::test]
+async fn harbors_forms_of_tag_rules_are_checked_like_our_own() {
+    let edge = Edge::start().await;
+    edge.open_project("alpha").await;
+    let project = edge.order("GET", "/projects/alpha", Value::Null).await.json()["project_id"].take();
+    let selectors = |repositories: &str, tags: &str| {
+        let selector =
+            |decoration, pattern| json!([{ "kind": "doublestar", "decoration": decoration, "pattern": pattern }]);
+        json!({ "scope_selectors": { "repository": selector("repoMatches", repositories) }, "tag_selectors": selector("matches", tags) })
+    };
+    let with = |mut rule: Value, action: &str, template: &str| {
+        (rule["action"], rule["template"]) = (action.into(), template.into());
+        rule
+    };
+    let costly = format!("{}{}", "{a,b}".repeat(7), "x".repeat(150));
+    for (repositories, tags, status) in [("alpha/app", "**", 400), ("**", &*costly, 400), ("app", "v*", 201)] {
+        let rule = with(selectors(repositories, tags), "immutable", "immutable_template");
+        let answer = edge.order("POST", "/projects/alpha/immutabletagrules", rule).await;
+        assert_eq!(answer.status, status, "{repositories} {tags}: {answer:?}");
+        let rules = [with(selectors(repositories, tags), "retain", "always")];
+        let policy = json!({ "algorithm": "or", "rules": rules, "scope": { "level": "project", "ref": project } });
+        let answer = edge.order("POST", "/retentions", policy).await;
+        assert_eq!(answer.status, status, "{repositories} {tags}: {answer:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_label_that_keeps_images_from_being_sent_keeps_its_name() {
+    let edge = Edge::start().await;
+    let upstream = json!({ "name": "far", "type": "docker-registry", "url": "https://far.example" });
+    let upstream = number(&edge.order("POST", "/registries", upstream).await);
+    let mixed = json!({ "name": "out", "dest_registry": { "id": upstream }, "except_tags": "secret" });
+    assert_eq!(edge.order("POST", "/replication/policies", mixed).await.status, 400, "the filter would be dropped");
+    let rule = json!({ "name": "out", "to": "far", "except_labels": ["internal"] });
+    assert_eq!(edge.order("POST", "/replication/policies", rule.clone()).await.status, 400, "there is no such label");
+    let label = number(&edge.order("POST", "/labels", json!({ "name": "internal", "scope": "g" })).await);
+    let (label, rule) = (format!("/labels/{label}"), number(&edge.order("POST", "/replication/policies", rule).await));
+    for (method, body) in [("PUT", json!({ "name": "Internal" })), ("DELETE", Value::Null)] {
+        let answer = edge.order(method, &label, body).await;
+        assert!(answer.status >= 400 && format!("{}", answer.json()).contains("replication rule"), "{answer:?}");
+    }
+    assert_eq!(edge.order("PUT", &label, json!({ "name": "internal", "color": "#f00" })).await.status, 200);
+    assert_eq!(edge.order("DELETE", &format!("/replication/policies/{rule}"), Value::Null).await.status, 200);
+    assert_eq!(edge.order("DELETE", &label, Value::Null).await.status, 200);
+}
+
+#[tokio::test]
+async fn a_projects_log_does_not_name_the_project_of_a_robot() {
+    let edge = Edge::start().await;
+    edge.open_project("vault").await;
+    edge.push_image("open/app", Some("v1"), "app").await;
+    let (path, name, shows) = made(&edge, robot("project", "ci", -1, &[within("vault", &["repository:pull"])])).await;
+    assert_eq!(edge.send("GET", "/v2/open/app/manifests/v1", &shows, b"").await.status, 200);
+    assert_eq!(edge.send("DELETE", "/v2/open/app/manifests/v1", &shows, b"").await.status, 403);
+    edge.drain().await;
+    let log = async |path: &str| edge.order("GET", path, Value::Null).await.json().to_string();
+    let own = log("/projects/open/auditlog-exts").await;
+    assert!(!own.contains("vault") && own.contains(&path.replace("/robots/", "robot$#")), "{own}");
+    assert!(log("/auditlog-exts?q=operation=delete").await.contains(&name));
+}
+
+#[tokio::test]
+async fn a_field_without_effect_is_named_in_a_warning() {
+    let edge = Edge::start().await;
+    edge.enrol("ann").await;
+    let (ann, admin) = (basic_of("ann", PILOT), super::basic());
+    let label = number(&edge.order("POST", "/labels", json!({ "name": "l", "scope": "g" })).await);
+    let mut with_secret = robot("system", "ci", -1, &[within("open", &["repository:pull"])]);
+    with_secret["secret"] = "Chosen-1234".into();
+    for (who, method, path, body, field) in [
+        (&ann, "POST", "/projects", json!({ "project_name": "mine", "storage_limit": 5 }), Some("storage_limit")),
+        (&admin, "POST", "/projects", json!({ "project_name": "ours", "storage_limit": 5 }), None),
+        (&admin, "PUT", "/projects/mine", json!({ "storage_limit": 5 }), Some("storage_limit")),
+        (&ann, "PUT", "/projects/mine", json!({ "project_name": "other" }), Some("project_name")),
+        (&ann, "PUT", "/projects/mine", json!({ "project_name": "mine" }), None),
+        (&admin, "POST", "/robots", with_secret, Some("secret")),
+        (&admin, "PUT", &format!("/labels/{label}"), json!({ "name": "l", "scope": "p" }), Some("scope")),
+        (&admin, "PUT", &format!("/labels/{label}"), json!({ "name": "l", "scope": "g", "project_id": 0 }), None),
+    ] {
+        let answer = edge.ask(who, method, path, body).await;
+        let named = answer.header("warning").and_then(|text| text.strip_prefix("299 - \"")?.split(' ').next());
+        assert_eq!((answer.status < 300, named), (true, field), "{method} {path}: {answer:?}");
+    }
+}
