@@ -3,10 +3,10 @@
 # A stage is a function `stage_NAME`, named in `stages`, `limits` and `everything`. It fails by its status, and counts as
 # skipped when it adds a line to the file $PORTOLAN_SKIPPED. All stages of a run share the folder $scratch.
 
-stages=(setup fmt docs deny build lint conformance clients harbor install test fuzz console manual simulate examples)
+stages=(setup fmt docs deny build lint conformance clients harbor stories fuzz console manual install units simulate examples)
 
 # Seconds after which a stage counts as hung. Those of simulate and examples allow for their low priority.
-declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=2400 [test]=3000 [conformance]=1200 [clients]=1500
+declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=2400 [stories]=3000 [units]=1500 [conformance]=1200 [clients]=1500
     [harbor]=1500 [console]=1800 [manual]=1200 [install]=1200 [fuzz]=1200 [lint]=2400 [simulate]=3600 [examples]=3600)
 
 everything() {
@@ -17,9 +17,9 @@ everything() {
     wait
     # These have no deadlines inside, so they take the processor time that the other tests leave while they wait.
     in_background 19 simulate examples
-    # These have networks of their own, so they can't take the ports of the stories.
-    in_background 0 console manual
-    in_order conformance clients harbor install test fuzz
+    # These have networks of their own, or let the system choose their ports, so they can't take those of the stories.
+    in_background 0 console manual install units
+    in_order conformance clients harbor stories fuzz
     wait
 }
 
@@ -52,18 +52,20 @@ stage_simulate() {
     ((${#programs[@]})) && run_each "${programs[@]}"
 }
 
-# Every other test program, less the stories that other stages pick by name.
-stage_test() {
+# Every test program that no other stage runs.
+stage_units() {
     built || return 1
-    local failed=0 program others=()
+    local program others=()
     for program in "${!folders[@]}"; do
         [[ ${program##*/} == it-* ]] || is_simulation "$program" || others+=("$program")
     done
-    # Stories mostly wait for other processes.
-    RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 2))} \
-        run_named it --skip oci_conformance_ --skip real_client_over_ --skip harbor_client_ || failed=1
-    run_each "${others[@]}" || failed=1
-    return "$failed"
+    run_each "${others[@]}"
+}
+
+# The stories that other stages do not pick by name. They mostly wait for other processes.
+stage_stories() {
+    built && RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 3))} \
+        run_named it --skip oci_conformance_ --skip real_client_over_ --skip harbor_client_
 }
 
 stage_conformance() { built && run_named it oci_conformance_; }

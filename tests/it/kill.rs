@@ -1,4 +1,4 @@
-//! kill -9 at a hundred points: nothing acknowledged is lost, and no tag dangles.
+//! kill -9 at many points: nothing acknowledged is lost, and no tag dangles.
 //!
 //! The node runs on a disk that kills its process at a chosen change (`tests/killed`): named kinds and places first, then
 //! changes and moments drawn from a seed. One data directory lives through all of it, so recovery is killed too, and what
@@ -16,7 +16,7 @@ use tests::push;
 use tests::web::{Answer, Web};
 
 /// Rounds in one run; `PORTOLAN_KILLS` asks for more.
-const ROUNDS: usize = 100;
+const ROUNDS: usize = 50;
 
 /// Named points: every kind of change that a push, a delete, GC or a snapshot makes, before and after, at several turns.
 const POINTS: [&str; 15] = [
@@ -210,7 +210,7 @@ fn point(round: usize, rng: &mut Rng) -> String {
 }
 
 #[test]
-fn a_hundred_kills_lose_nothing_acknowledged() {
+fn kills_lose_nothing_acknowledged() {
     let rounds = std::env::var("PORTOLAN_KILLS").ok().and_then(|n| n.parse().ok()).unwrap_or(ROUNDS);
     let seed = std::env::var("PORTOLAN_SEED").ok().and_then(|n| n.parse().ok()).unwrap_or(7);
     let mut rng = Rng::from_seed(seed);

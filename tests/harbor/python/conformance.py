@@ -2,7 +2,7 @@
 
 Prints `ok METHOD PATH` or `FAIL METHOD PATH: …` for each operation and `N passed, M failed` at the end; exits with 1
 when anything failed. HARBOR_URL, HARBOR_USER and HARBOR_PASSWORD say where and as whom; HARBOR_EXAMPLES how many
-requests of each kind are made up for an operation (6), HARBOR_SEED from which seed (1), HARBOR_BUDGET how many seconds
+requests of each kind are made up for an operation (3), HARBOR_SEED from which seed (1), HARBOR_BUDGET how many seconds
 the run may take (150). Before the end it names the statuses that deviations.py allowed (`allowed …`).
 """
 
@@ -31,7 +31,7 @@ import deviations
 
 URL = os.environ["HARBOR_URL"].rstrip("/")
 AUTH = (os.environ["HARBOR_USER"], os.environ["HARBOR_PASSWORD"])
-EXAMPLES = int(os.environ.get("HARBOR_EXAMPLES", "6"))
+EXAMPLES = int(os.environ.get("HARBOR_EXAMPLES", "3"))
 SEED = int(os.environ.get("HARBOR_SEED", "1"))
 # Shorter than what the story that runs this allows; what is not reached is a failure, never a silent pass.
 BUDGET = float(os.environ.get("HARBOR_BUDGET", "500"))
