@@ -22,7 +22,8 @@ use crate::media_type::{self, MediaType};
 /// Largest manifest, in bytes. The specification asks that 4 MiB be accepted.
 pub const MAX_BYTES: usize = 4 * 1024 * 1024;
 
-/// Most descriptors one manifest may hold.
+/// Most layers or children that [`Manifest::parse`] accepts. A pushed index must also fit into its record, which lists
+/// at most [`MAX_CHILDREN`](crate::record::value::MAX_CHILDREN), 1,024, and fewer with SHA-512. Layers have no such limit.
 pub const MAX_DESCRIPTORS: usize = 20_000;
 
 const JSON_LIMITS: json::JsonLimits = json::JsonLimits { depth: 32, values: 400_000 };

@@ -288,7 +288,7 @@ impl Store {
     /// Makes staged bytes a blob of `repository`; `false` when its project is not there, or is another than the one they are
     /// for. When it returns `true`, the blob survives a power cut: [`StagedBlob`] proves that its bytes are synced,
     /// [`BlobStore::commit`] renames the file and syncs its directory, and then [`MetaStore::link_blob`] commits the link
-    /// in a synced transaction.
+    /// in a synced transaction. With `storage.sync = off` nothing is synced.
     ///
     /// What the metadata would refuse is asked before the bytes leave their session, which then stays for another try;
     /// should it refuse all the same, the session is over and the bytes go.

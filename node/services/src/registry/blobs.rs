@@ -108,6 +108,10 @@ impl Registry {
 
     /// Opens a blob for reading, or the download that brings it.
     ///
+    /// A missing blob is fetched only if a manifest of this repository, or the record of one, names it (`Fetch::wanted`).
+    /// `Fetch::from_sites` then checks the region, and starts or joins the one download of that digest, which takes it from
+    /// other sites (`fetch/peers.rs`). The client reads along while it arrives.
+    ///
     /// # Errors
     /// [`BlobError`].
     pub async fn read_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
