@@ -149,6 +149,8 @@ impl Call {
     /// Checks credentials, and has the audit log tell of a password that is wrong or whose client does not wait for the answer.
     async fn authenticate(&self, credentials: &ClientCredentials) -> Result<Principal, AuthError> {
         let name = if let ClientCredentials::Basic { name, .. } = credentials { Some(name.as_str()) } else { None };
+        let is_workload = matches!(credentials, ClientCredentials::Bearer(token) if token.is_jwt());
+        let name = name.or(is_workload.then_some("(workload token)"));
         let mut failed = FailedLogin { call: self, name };
         let outcome = self.authenticator().authenticate(credentials, self.party()).await;
         failed.name.take_if(|_| !matches!(outcome, Err(AuthError::Invalid | AuthError::Slow(_) | AuthError::Busy)));

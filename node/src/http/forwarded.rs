@@ -26,7 +26,8 @@ const X_REQUEST_ID: &str = "x-request-id";
 pub(super) const PORTOLAN_SITE: &str = "portolan-site";
 
 /// What else of a request's headers another site is told.
-pub(super) const TOLD: [&str; 7] = [
+pub(super) const TOLD: [&str; 8] = [
+    "last-event-id",
     "content-type",
     "accept",
     "x-scan-data-type",

@@ -44,8 +44,9 @@ fn an_equal_name_never_gives_the_account_or_the_group_of_another() {
     assert!(Client::new(&node, "kim", "lee-password").may_push());
     assert!(!Client::new(&node, "lee", "newcomer-password").may_push());
     run(&node, "project create shop");
-    assert!(refused(&node, "project member add shop lee --role guest").1.contains("write kim"));
-    run(&node, "project member add shop kim --role guest");
+    assert!(refused(&node, "project member add shop lee --role guest").1.contains("kim@corp"));
+    run(&node, "project member add shop kim@corp --role guest");
+    assert!(refused(&node, "user create kim --email kim@other.example --generate").1.contains("already exists"));
 
     // Nobody else gets a name that stands for a person of a source.
     assert!(refused(&node, "user create eve@Corp --email eve@example.org --generate").1.contains("ldap/corp"));

@@ -102,6 +102,20 @@ fn changes_in_the_directory_take_effect_without_a_log_in() {
     assert!(!client.is_logged_in(), "a lesser right ends the log-ins");
     assert_eq!(binds(&ldap, "ada"), tried);
 
+    // An appointment by hand outlasts the group, and no demotion is taken that the group would undo.
+    let flag = |flag: bool| {
+        let path = format!("/api/v2.0/users/{}/sysadmin", run(&node, "user show ada")["user_id"]);
+        node.admin().send("PUT", &path, &[], format!(r#"{{"sysadmin_flag": {flag}}}"#).as_bytes()).status
+    };
+    ldap.modify(&group("admins"), "add", "member", &person("ada"));
+    until("the administrator", is_admin);
+    assert_eq!([flag(true), flag(false)], [200, 403]);
+    ldap.modify(&group("admins"), "delete", "member", &person("ada"));
+    until("the end of the group", || {
+        assert!(is_admin());
+        flag(false) == 200
+    });
+
     let client = Client::new(&node, "ada", ADA);
     ldap.set_disabled("ada", true);
     until("the disabled person to be logged out", || !client.is_logged_in());

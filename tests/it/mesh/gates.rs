@@ -90,7 +90,7 @@ fn a_site_without_scanner_and_uplink_enforces_what_was_signed_and_scanned_elsewh
     assert_eq!(scans.json()[0]["verdict"]["site"], "", "anonymous callers learn no names of sites");
     let report = scans.json()[0]["report_id"].as_str().unwrap().to_owned();
     let log = hq.web().get(&format!("/api/v2.0/projects/library/repositories/app/artifacts/bad/scan/{report}/log"));
-    assert!(log.expect(200).text().contains("log in to read the log"));
+    assert!(log.expect(200).text().contains("members of the project can read the log"));
     let bad_blobs = pull(&shop, "bad");
     until(&shop, "unsigned", 200, "not signed by ci");
     let refused: Vec<Value> = wait::until("a dry run without missing scans", SOON, || {

@@ -304,11 +304,14 @@ impl Authenticator {
         let (user, stamp) = self.sessions.find(&carried::session_name(id), idle, now).ok_or(AuthError::Invalid)?;
         let found = directory.read(|book| {
             let user = live_user(book, user).filter(|user| user.stamp() == stamp)?;
-            // Somebody who was promoted since the log-in may be at a site where no administrator logs in.
-            let is_here = !user.is.administrator || self.site().is_none_or(|site| site.takes_keys_of(book, user));
-            is_here.then(|| self.person(user, Credential::Session))
+            self.keeps_session(book, user).then(|| self.person(user, Credential::Session))
         });
         found.ok_or(AuthError::Invalid)
+    }
+
+    /// Somebody who was promoted since the log-in may be at a site where no administrator logs in.
+    fn keeps_session(&self, book: &DirectorySnapshot, user: &UserEntry) -> bool {
+        !user.is.administrator || self.site().is_none_or(|site| site.takes_keys_of(book, user))
     }
 
     fn person(&self, user: &UserEntry, credential: Credential) -> Principal {

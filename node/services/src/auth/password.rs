@@ -106,7 +106,12 @@ const SECRET_COST: (u32, u32, u32) = (19 * 1024, 2, 1);
 /// Whether somebody may choose this as a robot's secret: Harbor's rules.
 #[must_use]
 pub fn may_be_robot_secret(secret: &ClientSecret) -> bool {
-    is_long_and_mixed(secret.reveal())
+    is_long_and_mixed(secret.reveal()) && !is_of_other_form(secret)
+}
+
+/// Whether a log-in would take it for a workload's token or an access key.
+fn is_of_other_form(secret: &ClientSecret) -> bool {
+    secret.is_jwt() || secret.is_access_key()
 }
 
 /// Whether this could be a robot's secret that is kept and checked as a password is.
@@ -137,7 +142,7 @@ fn with_hash(mut kept: [u8; 32], secret: &ClientSecret) -> Result<[u8; 32], Dama
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "a password must have 8 to 128 characters, with an upper-case letter, a lower-case letter and a digit, and \
-     must not begin or end with a space"
+     must not begin or end with a space, or look like a JWT or an access key"
 )]
 pub struct WeakPassword;
 
@@ -148,7 +153,11 @@ pub struct WeakPassword;
 pub fn check_rules(password: &ClientSecret) -> Result<(), WeakPassword> {
     let text = password.reveal();
     // Some clients cut spaces around it.
-    if is_long_and_mixed(text) && text.trim() == text { Ok(()) } else { Err(WeakPassword) }
+    if is_long_and_mixed(text) && text.trim() == text && !is_of_other_form(password) {
+        Ok(())
+    } else {
+        Err(WeakPassword)
+    }
 }
 
 fn is_long_and_mixed(text: &str) -> bool {

@@ -181,6 +181,7 @@ impl DirectoryDraft<'_> {
     pub(super) fn check_new_name(&self, name: &str, source: Option<SourceId>) -> Result<(), DirectoryError> {
         check_user_name(name)?;
         self.book.check_source_suffix(name, source)?;
+        self.book.check_directory_logins(name, source)?;
         // Two names that differ by case alone would be one person to every reader.
         if self.book.is_user_said(name) || self.book.users().any(|user| user.name.eq_ignore_ascii_case(name)) {
             return Err(DirectoryError::Exists(format!("user {name}")));
@@ -235,12 +236,14 @@ impl DirectoryDraft<'_> {
             return Err(DirectoryError::Refused("the built-in administrator must remain an administrator".into()));
         }
         let user = self.book.user_or(id)?;
-        if user.is.administrator == administrator {
+        if !user.is.administrator && !administrator {
             return Ok(());
         }
-        if let Some(outside) = user.is.outside.as_ref().filter(|outside| outside.administrator && !administrator) {
+        // The source's next confirmation would undo the demotion.
+        let by_group = user.is.outside.as_ref().filter(|it| it.administrator || self.book.is_in_admin_group(it));
+        if let Some(outside) = by_group.filter(|_| !administrator) {
             return Err(DirectoryError::Refused(format!(
-                "{} is an administrator through a group of {}: remove them from that group there",
+                "{} is an administrator through a group of {}: remove them from that group there first",
                 user.name,
                 self.book.source_label(outside.source)
             )));

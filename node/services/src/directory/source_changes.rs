@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use protocol::record::RecordKind;
-use protocol::record::governed::{SourceId, User};
+use protocol::record::governed::{OutsideAccount, SourceId, User};
 use protocol::record::value::Value;
 
 use super::book::DirectorySnapshot;
@@ -27,21 +27,50 @@ impl DirectorySnapshot {
         }
     }
 
-    /// The person who is to get a role by this name.
+    /// Refuses a name with which a person of another directory than `own` logs in, as after a rename there.
+    pub(super) fn check_directory_logins(&self, name: &str, own: Option<SourceId>) -> Result<(), DirectoryError> {
+        let mut others = self.ldap_directories().map(|it| SourceId::Ldap(it.id)).filter(|it| Some(*it) != own);
+        if others.any(|source| self.people_called(source, name).next().is_some()) {
+            return Err(DirectoryError::Exists(format!("user {name}")));
+        }
+        Ok(())
+    }
+
+    /// The id of the person who is to get a role by this name: that of an account, or `NAME@SOURCE`, or the present
+    /// name of somebody whom a directory has renamed.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] if it is the name of one account, and another person now logs in with it.
-    pub fn person_meant(&self, name: &str) -> Result<Option<&UserEntry>, DirectoryError> {
-        let Some(account) = self.person_called(name) else { return Ok(None) };
-        let Some(other) = self.directory_login(name).and_then(|it| it.user).filter(|it| it.is.id != account.is.id)
-        else {
-            return Ok(Some(account));
+    /// [`DirectoryError::Invalid`] if it is the name of one account, and its source has given that to another.
+    pub fn person_meant(&self, name: &str) -> Result<Option<u32>, DirectoryError> {
+        let holder = |source, login: &str| {
+            self.people_called(source, login).max_by_key(|user| (!self.is_shut_out(&user.is), user.is.created))
         };
-        let present = account.is.outside.as_ref().map_or("", |outside| &outside.login);
-        Err(DirectoryError::Invalid(format!(
-            "{name} means two people: write {present} for the one who was renamed, or {} for the one who has the name now",
-            other.name
-        )))
+        let Some(account) = self.person_called(name) else {
+            let at_source =
+                name.rsplit_once('@').and_then(|(login, source)| holder(self.source_named(source).ok()?, login));
+            return Ok(at_source.map(|user| user.is.id).or_else(|| Some(self.directory_login(name)?.user?.is.id)));
+        };
+        let Some(outside) = &account.is.outside else { return Ok(Some(account.is.id)) };
+        // At a provider where people choose their names, a second one must not make the first ambiguous.
+        let is_own_name = matches!(outside.source, SourceId::Oidc(_)) && outside.login.eq_ignore_ascii_case(name);
+        match holder(outside.source, name).filter(|other| other.is.id != account.is.id && !is_own_name) {
+            None => Ok(Some(account.is.id)),
+            Some(other) => Err(DirectoryError::Invalid(format!(
+                "{name} means two people: write {} for the one who has the name now, or {}@{} for the one who was renamed",
+                other.name,
+                outside.login,
+                self.source_state(outside.source).unwrap_or_default().0
+            ))),
+        }
+    }
+
+    /// Whether an account remembers one of its source's administrator groups.
+    pub(super) fn is_in_admin_group(&self, account: &OutsideAccount) -> bool {
+        let groups = match account.source {
+            SourceId::Ldap(id) => self.ldap_directory(id).map(|it| &it.admin_groups),
+            SourceId::Oidc(id) => self.oidc_provider(id).map(|it| &it.admin_groups),
+        };
+        groups.into_iter().flatten().any(|name| account.groups.contains(&group_key(account.source, name)))
     }
 }
 

@@ -55,9 +55,10 @@ impl Gate {
         let outside = account.as_ref().and_then(|account| account.is.outside.as_ref());
         let is_above =
             account.as_ref().is_some_and(|it| it.is.administrator) || outside.is_some_and(|it| it.administrator);
-        // A source's person gets a new account at the next log-in, so deleting a disabled one enables them.
-        let enables =
-            permission == Some(DELETE_USER) && outside.is_some() && account.as_ref().is_some_and(|it| it.is.disabled);
+        // A source's person gets a new account at the next log-in, so deleting theirs lifts what was set against it.
+        let renewed = account.as_ref().filter(|_| permission == Some(DELETE_USER) && outside.is_some());
+        let is_above = is_above || renewed.is_some_and(|it| self.directory.read(|book| book.login_at(it).is_some()));
+        let enables = renewed.is_some_and(|it| it.is.disabled);
         let may_enable = || self.may(principal, UPDATE_USER, AccessTarget::System);
         if own || self.is_administrator(principal) || (holds() && !is_above && (!enables || may_enable())) {
             return Ok(PersonPermit { actor: principal.actor(), user, own });

@@ -90,12 +90,12 @@ impl NewKey {
         &self,
         draft: &mut DirectoryDraft<'_>,
         owner: u32,
-        projects: BTreeSet<ScopeId>,
+        (projects, replaces): (BTreeSet<ScopeId>, bool),
     ) -> Result<AccessKeyCreated, DirectoryError> {
         let (user, name, expires) = (account(draft.book, owner)?, self.name.clone(), draft.now.plus(self.life));
         let (secret, access) = (robot_secret_kept(&self.secret), self.access);
         let key = AccessKey { name: name.clone(), secret, access, projects, expires, ..AccessKey::default() };
-        let id = draft.create_access_key(user, key, name == CLI_SECRET)?;
+        let id = draft.create_access_key(user, key, replaces)?;
         let (username, secret) = (user.name.to_string(), self.secret.reveal().to_owned());
         Ok(AccessKeyCreated { id, name, username, secret, expires_at: wire::time(expires) })
     }
@@ -148,7 +148,7 @@ impl Registry {
         let create = |draft: &mut DirectoryDraft<'_>| {
             let owner = permit.owner(draft.book)?;
             let projects = read_projects(draft.book, owner, &asked.projects, may_name)?;
-            key.store(draft, owner, projects)
+            key.store(draft, owner, (projects, false))
         };
         self.directory.change(&self.act(permit.actor(), request), create).await
     }
@@ -192,7 +192,7 @@ impl Registry {
                     "a CLI secret must have {SHORTEST_KEY} to 128 random characters, because every site stores its hash"
                 )));
             }
-            key.store(draft, owner, BTreeSet::new()).map(drop)
+            key.store(draft, owner, (BTreeSet::new(), true)).map(drop)
         };
         self.directory.change(&self.act(permit.actor(), request), replace).await
     }

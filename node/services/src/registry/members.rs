@@ -54,11 +54,7 @@ impl MemberSelector {
         match self {
             Self::User(id) => book.user_by_id(*id).map(|_| Entity::User(*id)).ok_or_else(|| absent("user", id)),
             Self::Group(id) => book.group_by_id(*id).map(|_| Entity::Group(*id)).ok_or_else(|| absent("group", id)),
-            Self::UserNamed(name) => {
-                let renamed = || book.directory_login(name)?.user.map(|user| user.is.id);
-                let user = book.person_meant(name)?.map(|user| user.is.id).or_else(renamed);
-                user.map(Entity::User).ok_or(DirectoryError::Absent("user"))
-            }
+            Self::UserNamed(name) => book.person_meant(name)?.map(Entity::User).ok_or(DirectoryError::Absent("user")),
             Self::GroupNamed(name) => {
                 book.group(name).map(|group| Entity::Group(group.is.id)).ok_or(DirectoryError::Absent("group"))
             }

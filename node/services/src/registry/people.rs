@@ -281,21 +281,13 @@ impl Registry {
         let set = self.directory.change(&act, |draft| {
             let before = draft.book.group_by_id(group).map(|group| &group.is.members);
             let id = |name: &String| {
-                let user = draft.book.user(name).map(|user| user.is.id);
-                let id = user.ok_or_else(|| DirectoryError::Invalid(format!("there is no user {name}")))?;
-                if before.is_some_and(|before| !before.contains(&id)) {
-                    draft.book.person_meant(name)?;
-                }
-                Ok(id)
+                // Clients send the present members back by the names of their accounts.
+                let stays =
+                    draft.book.user(name).map(|user| user.is.id).filter(|id| before.is_some_and(|it| it.contains(id)));
+                let id = if stays.is_some() { stays } else { draft.book.person_meant(name)? };
+                id.ok_or_else(|| DirectoryError::Invalid(format!("there is no user {name}")))
             };
-            let mut members = BTreeSet::new();
-            for name in names {
-                // A renamed person's present name is the only one that means them alone.
-                let renamed = draft.book.directory_login(name).filter(|_| draft.book.user(name).is_none());
-                members.insert(
-                    renamed.and_then(|it| it.user).map_or_else(|| id(name), |it| Ok::<_, DirectoryError>(it.is.id))?,
-                );
-            }
+            let members = names.iter().map(id).collect::<Result<BTreeSet<_>, _>>()?;
             let joins = before.is_some_and(|before| !members.is_subset(before));
             if joins && !rights::may_fill(draft.book, permit.holder(), group) {
                 return Err(DirectoryError::Refused(

@@ -129,6 +129,11 @@ fn may_reach(call: &Call, matched: &Matched, site: &NodeKey, body: &[u8]) -> Res
     if super::ask::changes(call.method()) && is_of_account {
         return Err(error::denied("only an authority changes accounts: repeat the request without naming a site"));
     }
+    if matched.route.is_of_namesakes() {
+        return Err(error::denied(
+            "only an authority restores or merges projects: repeat the request without naming a site",
+        ));
+    }
     check_for_secrets(body)?;
     let Some(key) = matched.project(call.headers())? else { return Ok(()) };
     // A name that is hidden from the caller travels like an absent one, or the time of the answer would tell them apart.

@@ -240,3 +240,11 @@ fn a_body_that_may_hide_a_secret_is_not_sent_to_an_ordinary_site() {
         assert!(check_for_secrets(body.as_bytes()).is_err(), "{body}");
     }
 }
+
+#[test]
+fn a_site_does_not_act_on_other_projects_with_the_name_of_its_own() {
+    for operation in ["mergeProject", "separateProject", "undeleteProject", "discardProject"] {
+        let route = table::all().iter().find(|route| route.operation == operation).unwrap();
+        assert_eq!(asked(route, OURS, None, None), 403, "{operation}");
+    }
+}

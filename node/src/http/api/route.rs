@@ -286,6 +286,17 @@ impl RouteSpec {
         self
     }
 
+    /// Speaks of deleted or later projects with the name in its path. A site that holds the present one does not hold those.
+    pub(crate) const fn of_namesakes(mut self) -> Self {
+        self.reach = Some(Reach::Nothing);
+        self
+    }
+
+    /// See [`Self::of_namesakes`].
+    pub(crate) fn is_of_namesakes(&self) -> bool {
+        self.reach == Some(Reach::Nothing)
+    }
+
     /// Speaks of the projects its inputs name and of nothing else, though none is in its path.
     pub(crate) const fn of_named(mut self) -> Self {
         self.reach = Some(Reach::Named);

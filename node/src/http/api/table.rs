@@ -437,15 +437,15 @@ const LISTED: &[Route] = routes! { |ask|
     "deleteFullProject" => project::delete_full(ask).await,
         delete("/mesh/projects/{project_name}", "mesh", Administrator, "Deletes a project with all its content. It can be restored.");
     "mergeProject" => project::merge(ask, true).await,
-        post("/mesh/projects/{project_name}/merge", "mesh", Administrator, "Merges in the images of projects with the same name that were created at other sites.");
+        post("/mesh/projects/{project_name}/merge", "mesh", Administrator, "Merges in the images of projects with the same name that were created at other sites.").of_namesakes();
     "separateProject" => project::merge(ask, false).await,
-        delete("/mesh/projects/{project_name}/merge", "mesh", Administrator, "Stops merging. Images that were merged already stay.");
+        delete("/mesh/projects/{project_name}/merge", "mesh", Administrator, "Stops merging. Images that were merged already stay.").of_namesakes();
     "undeleteProject" => project::undelete(ask).await,
         post("/mesh/projects/{project_name}/undelete", "mesh", Administrator, "Restores the last deleted project of this name, with the content that is still stored.")
-            .with(&[Param::text("id", Names::Nothing)]).gives(of::<Undeleted>);
+            .with(&[Param::text("id", Names::Nothing)]).gives(of::<Undeleted>).of_namesakes();
     "discardProject" => project::discard(ask).await,
         post("/mesh/projects/{project_name}/discard", "mesh", Administrator, "Confirms the deletion of a project that has unseen pushes.")
-            .with(&[Param::needed("id", Names::Nothing)]);
+            .with(&[Param::needed("id", Names::Nothing)]).of_namesakes();
     "listAllRobots" => robots::list_all(ask),
         get("/mesh/robots", "mesh", Administrator, "The robots of the system and of all projects. `q` also takes `project` and `level`; `sort=expires` puts those without an expiry last.")
             .lists(of::<OwnedRobot>);

@@ -53,6 +53,39 @@ async fn a_label_that_keeps_images_from_being_sent_keeps_its_name() {
 }
 
 #[tokio::test]
+async fn a_label_that_a_rule_of_a_project_selects_by_keeps_its_name() {
+    let edge = Edge::start().await;
+    edge.open_project("alpha").await;
+    let project = edge.order("GET", "/projects/alpha", Value::Null).await.json()["project_id"].take();
+    for (name, path, rule) in [
+        ("keep", "/projects/alpha/retention-rules", json!({ "name": "kept", "labels": ["keep"] })),
+        ("edge", "/mesh/policies", json!({ "name": "out", "labels": ["edge"], "scope": "p", "project_id": project })),
+    ] {
+        let label = number(&edge.order("POST", "/labels", json!({ "name": name, "scope": "g" })).await);
+        let (label, rule) = (format!("/labels/{label}"), number(&edge.order("POST", path, rule).await));
+        for (method, body) in [("PUT", json!({ "name": "other" })), ("DELETE", Value::Null)] {
+            let answer = edge.order(method, &label, body).await;
+            assert!(answer.status == 412 && !answer.json().to_string().contains("alpha"), "{answer:?}");
+        }
+        assert_eq!(edge.order("DELETE", &format!("{path}/{rule}"), Value::Null).await.status, 200);
+        assert_eq!(edge.order("DELETE", &label, Value::Null).await.status, 200);
+    }
+}
+
+#[tokio::test]
+async fn a_secret_that_could_never_log_in_or_would_replace_another_is_refused() {
+    let edge = Edge::start().await;
+    let mut ann = super::asking::person("ann");
+    ann["password"] = "eyJ.Horse.Battery9".into();
+    assert_eq!(edge.order("POST", "/users", ann).await.status, 400);
+    let keys = format!("/mesh/users/{}/keys", edge.enrol("ann").await);
+    for status in [201, 409] {
+        let answer = edge.ask(&basic_of("ann", PILOT), "POST", &keys, json!({ "name": "cli-secret" })).await;
+        assert_eq!(answer.status, status, "{answer:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_projects_log_does_not_name_the_project_of_a_robot() {
     let edge = Edge::start().await;
     edge.open_project("vault").await;

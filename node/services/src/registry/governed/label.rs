@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use protocol::record::RecordKind;
-use protocol::record::governed::Label;
+use protocol::record::governed::{Label, RetentionRule};
+use protocol::record::{RecordKind, ScopeId};
 use wire::content::LabelReq;
 
 use super::FieldInput::Text;
@@ -12,7 +12,7 @@ use super::{
     FieldSpec, GovernedPermit, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes,
     KindSpec, SecretRules, assign, invalid,
 };
-use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, Wording, stored_by_id};
+use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, StoredItem as _, Wording, stored_by_id};
 use crate::policy::Resource;
 use crate::registry::Registry;
 
@@ -81,12 +81,12 @@ impl GovernedResource for LabelKind {
 
     fn check(context: &ItemContext<'_>, old: Option<&Label>, new: &Label) -> Result<(), DirectoryError> {
         let needed =
-            old.filter(|old| old.name != new.name).and_then(|old| rule_that_needs(context.book, context.scope, old));
+            old.filter(|old| old.name != new.name).and_then(|old| why_needed(context.book, context.scope, old));
         needed.map_or(Ok(()), |why| Err(DirectoryError::InUse(why)))
     }
 
     fn in_use(book: &DirectorySnapshot, label: &Label) -> Option<String> {
-        rule_that_needs(book, book.items().scopes_of(RecordKind::LABEL, label.id).next()?, label)
+        why_needed(book, book.items().scopes_of(RecordKind::LABEL, label.id).next()?, label)
     }
 
     async fn show(_: &Registry, label: &Label, project: Option<u32>) -> Result<Self::Answer, DirectoryError> {
@@ -124,6 +124,29 @@ impl GovernedResource for LabelKind {
         while registry.directory.change(&act, batch).await? > 0 {}
         Ok(())
     }
+}
+
+/// Why a label must keep its name. Rules select by it: without it, or with another label under that name, they would
+/// send, drop or delete the images that have it.
+fn why_needed(book: &DirectorySnapshot, scope: Option<ScopeId>, label: &Label) -> Option<String> {
+    let name = &label.name;
+    let in_scope = |scope: Option<ScopeId>| {
+        let retains = RetentionRule::all(book, scope).iter().any(|rule| rule.labels.contains(name));
+        let places = || book.placement_rules().in_scope(scope).any(|rule| rule.policy().labels.contains(name));
+        retains.then_some("retention rule").or_else(|| places().then_some("replication policy"))
+    };
+    if let Some(rule) = in_scope(scope) {
+        return Some(format!("a {rule} selects images by the label {name}: change it first"));
+    }
+    let mut projects = book.projects().filter(|_| scope.is_none());
+    if let Some((project, rule)) = projects.find_map(|it| Some((&it.name, in_scope(Some(it.scope))?))) {
+        // The caller may not know of the project.
+        tracing::info!(%project, label = ?name, "a rule of a project keeps a label from being renamed or deleted");
+        return Some(format!(
+            "a {rule} selects images by the label {name}: change it first; the node's log names its project"
+        ));
+    }
+    rule_that_needs(book, scope, label)
 }
 
 impl LabelKind {

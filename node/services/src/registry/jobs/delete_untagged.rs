@@ -79,9 +79,8 @@ pub(super) async fn delete(
 ) -> Result<u64, InternalFault> {
     if let Some(name) = project.as_ref().filter(|name| registry.project_of_job(job, name).is_none()) {
         tracing::warn!(project = %name, "a job names a project that is gone: no untagged manifests are deleted");
-        job.log(format!(
-            "the project {name} is gone, or newer than this job's schedule: no untagged manifests are deleted"
-        ));
+        // Accounts that only collect garbage read this log, so it does not name the project.
+        job.log("the job's project is gone, or newer than its schedule: no untagged manifests are deleted");
         return Ok(0);
     }
     let untagged = UntaggedFilter { older_than: age.0.saturating_add(registry.now().since(job.created())), project };

@@ -219,7 +219,7 @@ impl ProviderClient<'_> {
         let request = format!("log-in at {}", registry.site().name_of(&asker)).into();
         let via = ActorOrigin { credential: Credential::Provider, ..ActorOrigin::default() };
         let act = Act { actor: user.name.clone(), at: registry.now(), request, via };
-        let store = |draft: &mut DirectoryDraft<'_>| key.store(draft, user.is.id, BTreeSet::new());
+        let store = |draft: &mut DirectoryDraft<'_>| key.store(draft, user.is.id, (BTreeSet::new(), false));
         Ok(registry.directory.change(&act, store).await?)
     }
 }

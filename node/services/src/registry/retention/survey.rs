@@ -77,7 +77,7 @@ fn words(why: KeptBecause<'_>) -> String {
     }
 }
 
-/// Names an enabled rule that asks for a label which does not exist. It would keep nothing, as after a label is renamed.
+/// Names an enabled rule that asks for a label which does not exist. It would keep nothing.
 fn missing_label(book: &DirectorySnapshot, project: &ProjectEntry) -> Option<String> {
     let labels = [None, Some(project.scope)].into_iter().flat_map(|scope| Label::all(book, scope));
     let known: BTreeSet<String> = labels.map(|label| label.name).collect();
@@ -178,7 +178,9 @@ impl RetentionSurvey {
         let images = Box::pin(self.registry.inventory(view.rules(), name)).await?.images;
         let missing = self.registry.directory.read(|book| missing_label(book, &self.project));
         if let Some(why) = &missing {
-            self.warn(format!("{why}: nothing is deleted until you edit the rule or create the label"));
+            self.warn(format!(
+                "{why}: nothing is deleted until you edit the rule, or create the label and put it on the images"
+            ));
         }
         let doubt = match (&self.pulls.awaited[..], &self.pulls.disagreeing[..]) {
             ([], []) => missing.map(|why| format!("no rule keeps it, but {why}")),

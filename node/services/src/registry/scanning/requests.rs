@@ -13,7 +13,7 @@ use super::content::platforms_of;
 use super::{ScanObstacle, ScanTarget, ScanWants, locked, report_id};
 use crate::auth::PrincipalKind;
 use crate::jobs::JobError;
-use crate::policy::{Permission, ProjectPermit, Resource, Verb};
+use crate::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, rights};
 use crate::registry::security::verdicts::SiteVerdict;
 use crate::registry::shelf::proven;
 use crate::registry::{InternalFault, Registry, ShelfError};
@@ -46,6 +46,9 @@ pub enum ScanRefusal {
     #[error(transparent)]
     Job(#[from] JobError),
 }
+
+/// What others than members are told in place of a scanner's error.
+const FAILED: &str = "the scan failed; members of the project can read why";
 
 /// The site of a verdict, for callers who have logged in.
 fn site_shown<'a>(one: &'a SiteVerdict, permit: &ProjectPermit) -> Option<&'a str> {
@@ -185,7 +188,7 @@ impl Registry {
         reference: &Reference,
     ) -> Result<Vec<ImageScan>, ShelfError> {
         proven(permit, Permission::new(Resource::Scan, Verb::Read), name)?;
-        let mut scans = Vec::new();
+        let (mut scans, is_member) = (Vec::new(), self.reads_scan_details(permit, name));
         for (image, platform) in self.images_meant(permit, name, reference).await? {
             // The state is read first: a scan that has succeeded has written its verdict.
             let state = self.scan_board().state(&image).cloned();
@@ -200,12 +203,21 @@ impl Registry {
                 report_id: report_id(&image.digest),
                 start_time: shown(state.map(|state| state.started).or(scanned)),
                 end_time: shown(state.map_or(scanned, |state| state.ended)),
-                error: state.and_then(|state| state.error.clone()),
+                error: state
+                    .and_then(|state| state.error.as_deref())
+                    .map(|why| if is_member { why } else { FAILED }.into()),
                 retry_time: shown(state.and_then(|state| state.retry)),
                 verdict: verdict.map(|one| summary(one, permit)),
             });
         }
         Ok(scans)
+    }
+
+    /// Whether the caller may read logs and errors of scans, which name accounts and the scanner's hosts. That a project is
+    /// public is not enough.
+    fn reads_scan_details(&self, permit: &ProjectPermit, name: &RepositoryName) -> bool {
+        let (read, on) = (Permission::new(Resource::Scan, Verb::Read), AccessTarget::Repository(name));
+        self.directory.read(|book| rights::own(book, permit.holder(), read, on).is_some())
     }
 
     /// The log of the latest scan with this report. `None`: the artifact has no such report.
@@ -222,17 +234,19 @@ impl Registry {
         proven(permit, Permission::new(Resource::Scan, Verb::Read), name)?;
         let mut images = self.images_meant(permit, name, reference).await?.into_iter().map(|(image, _)| image);
         let Some(image) = images.find(|image| report_id(&image.digest) == report) else { return Ok(None) };
-        // The log names sites and accounts.
-        let log = self.scan_board().log(&image).filter(|_| permit.holder() != PrincipalKind::Anonymous);
+        let is_member = self.reads_scan_details(permit, name);
+        let log = self.scan_board().log(&image).filter(|_| is_member);
         if log.is_some() {
             return Ok(log);
         }
         let verdicts = self.verdicts_of(image.scope, name, &image.digest).await.map_err(InternalFault::from)?;
         let line = |one: &SiteVerdict| JobLogLine {
             at: one.verdict.scanned.0,
-            text: site_shown(one, permit).map_or("scanned; log in to read the log".into(), |site| {
-                format!("scanned at {site}; only the site that scans has the log, and not after a restart")
-            }),
+            text: site_shown(one, permit)
+                .filter(|_| is_member)
+                .map_or("scanned; members of the project can read the log".into(), |site| {
+                    format!("scanned at {site}; only the site that scans has the log, and not after a restart")
+                }),
         };
         Ok(verdicts.first().map(|one| vec![line(one)]))
     }
