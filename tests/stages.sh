@@ -64,7 +64,7 @@ stage_units() {
 
 # The stories that other stages do not pick by name. They mostly wait for other processes.
 stage_stories() {
-    built && RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 3))} \
+    built && in_memory && RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 3))} \
         run_named it --skip oci_conformance_ --skip real_client_over_ --skip harbor_client_
 }
 
@@ -84,6 +84,7 @@ stage_console() {
     local failed=0
     npm run --silent check || failed=1
     npm run --silent compare || failed=1
+    in_memory
     CONSOLE_WORKERS=${CONSOLE_WORKERS:-2} npm test --silent || failed=1
     return "$failed"
 }
@@ -138,6 +139,15 @@ stage_docs() {
         bash -n "$file" || failed=1
     done
     return "$failed"
+}
+
+# Puts the temporary files of the rest of this stage into memory, if there is room for them. Syncs to a disk cost
+# processor time, and show nothing without a power cut. The other stages keep their nodes on the disk.
+in_memory() {
+    [[ -z ${PORTOLAN_ON_DISK-} && $(findmnt -no OPTIONS /dev/shm) != *noexec* ]] || return 0
+    (($(df --output=avail -BG /dev/shm | tail -n 1 | tr -dc 0-9) >= 8)) || return 0
+    TMPDIR=$(mktemp -d /dev/shm/XXXX) && chmod 1777 "$TMPDIR" && export TMPDIR || return 1
+    trap 'rm -rf "$TMPDIR"' EXIT
 }
 
 skip() {

@@ -103,6 +103,7 @@ fn captured_sites_that_ask_each_second_cut_off_nobody() {
 }
 
 #[test]
+#[ignore = "a second seed: tests/long counts"]
 fn nor_with_other_luck() {
     Attack { seed: 2, ..Attack::FULL }.fails(30 * MINUTE, 20);
 }

@@ -59,8 +59,18 @@ fn fifty_sites_stay_within_the_budget() {
 }
 
 #[test]
+fn four_hundred_sites_stay_within_the_budget() {
+    check_budget(400);
+}
+
+#[test]
+#[ignore = "the full size: tests/long counts"]
 fn a_thousand_sites_stay_within_the_budget() {
-    let (ordinary, metered) = measure(1000, 10, 40);
+    check_budget(1000);
+}
+
+fn check_budget(sites: usize) {
+    let (ordinary, metered) = measure(sites, 10, 40);
     assert!(ordinary[0] > 10.0 && ordinary[0] <= 100.0 && ordinary[1] <= 100.0, "{ordinary:?}");
     assert!(metered[0] > 0.1 && metered[1] <= 8.0, "{metered:?}");
 }
