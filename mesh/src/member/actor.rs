@@ -779,7 +779,7 @@ impl Actor {
         if Arc::ptr_eq(&roster, &self.roster) {
             return;
         }
-        self.roster = Arc::clone(&roster);
+        let before = std::mem::replace(&mut self.roster, Arc::clone(&roster));
         self.shelf.roster_changed();
         self.swaps.keep(|peer| roster.place(peer).is_some());
         self.absences.keep(|peer| roster.place(peer).is_some());
@@ -790,6 +790,9 @@ impl Actor {
             self.network.drop_peer(&peer);
             self.close(&peer, CloseCode::DROPPED);
         }
+        // A site that fetches blobs need not be a neighbour.
+        let has_ended = |link: &Link| before.place(&link.peer()).is_some() && roster.place(&link.peer()).is_none();
+        self.network.blob_links().into_iter().filter(has_ended).for_each(|link| link.close(CloseCode::DROPPED));
         self.cast.roster_changed(&self.shelf, &*roster);
         let effects = self.overlay.roster_changed(now, &*roster);
         self.on_overlay(effects, now);

@@ -274,6 +274,8 @@ impl BlobRights for Bare {
 struct Wires {
     doors: Mutex<BTreeMap<NodeKey, mpsc::Sender<Arrival>>>,
     links: Mutex<Vec<(NodeKey, NodeKey, Link)>>,
+    /// The accepting ends of the links for blobs, each with its site.
+    served: Mutex<Vec<(NodeKey, Link)>>,
     /// Between these nothing passes.
     cut: Mutex<BTreeSet<(NodeKey, NodeKey)>>,
     /// Between these stand NATs: who dials gets through where the other is seen, while the other dials, too.
@@ -303,6 +305,7 @@ impl Wires {
         let wire = Wire::new(Arc::clone(&self.clock));
         let (ours, theirs) = wire.link(dialler, other, lane, LinkLimits::default());
         self.links.lock().unwrap().push((dialler, other, ours.clone()));
+        self.served.lock().unwrap().extend((lane == Lane::Blob).then(|| (other, theirs.clone())));
         door.try_send(Arrival::Peer(met(theirs, None))).map_err(|_| HelloError::Busy)?;
         Ok(ours)
     }
@@ -367,7 +370,12 @@ impl Network for Gate {
     fn drop_peer(&self, _: &NodeKey) {}
 
     fn blob_links(&self) -> Vec<Link> {
-        Vec::new()
+        let served = self.wires.served.lock().unwrap();
+        served
+            .iter()
+            .filter(|(site, link)| *site == self.me && link.end().is_none())
+            .map(|(_, link)| link.clone())
+            .collect()
     }
 }
 
@@ -417,6 +425,7 @@ impl Scene {
         let wires = Arc::new(Wires {
             doors: Mutex::default(),
             links: Mutex::default(),
+            served: Mutex::default(),
             cut: Mutex::default(),
             hidden: hidden.iter().map(|(a, b)| pair(key(*a), key(*b))).collect(),
             dials: Mutex::default(),
@@ -643,6 +652,16 @@ async fn whose_rights_ended_is_cut_off_at_once() {
     scene.write(0, open());
     scene.pass(Duration::from_secs(60)).await;
     assert!(scene.stores[2].ids().is_empty());
+}
+
+#[tokio::test]
+async fn a_site_that_only_fetches_blobs_is_cut_off_too() {
+    let mut scene = Scene::new(1, 2).await;
+    let [revoked, other] = [1, 2].map(|n| scene.wires.join(key(n), key(0), Lane::Blob).unwrap());
+    settled().await;
+    scene.change_rights(|rights| assert!(rights.sites.remove(&key(1))));
+    settled().await;
+    assert!(revoked.end().is_some() && other.end().is_none());
 }
 
 /// Whom a site takes to be there.
