@@ -292,7 +292,8 @@ fn a_limited_site_forwards_hidden_and_absent_names_alike() {
     let main = sites.as_array().unwrap().iter().find(|site| site["here"] == true).unwrap()["site"].as_str().unwrap();
     let ann = edge.web().signed_in("ann", PILOT);
     for (method, path, hidden, absent, status) in [
-        ("POST", "mesh/projects/X/merge", "vault".to_owned(), "no-such", 404),
+        ("POST", "mesh/projects/X/merge", "vault".to_owned(), "no-such", 403),
+        ("DELETE", "mesh/projects/X", "vault".to_owned(), "no-such", 404),
         ("GET", "projects/X/artifacts?page=x", id.to_string(), "999", 404),
         ("DELETE", "robots/X", robots[0]["id"].to_string(), "999", 403),
     ] {

@@ -154,12 +154,10 @@ fn a_part_that_was_pushed_again_outlives_its_old_index() {
 }
 
 #[test]
-fn nothing_is_deleted_while_a_rule_names_a_label_that_was_renamed() {
+fn nothing_is_deleted_while_a_rule_names_a_label_that_does_not_exist() {
     let node = TestNode::plain();
     put(&node, "library/app:approved", "approved");
-    ask(&node, "label create good");
     retention(&node, "create checked --label good");
-    ask(&node, "label edit good --rename fine");
     let totals = run(&node);
     assert!(totals["deleted_images"] == 0 && totals["warnings"].to_string().contains("the label good"), "{totals}");
 }

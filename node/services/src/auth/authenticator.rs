@@ -304,13 +304,13 @@ impl Authenticator {
         let (user, stamp) = self.sessions.find(&carried::session_name(id), idle, now).ok_or(AuthError::Invalid)?;
         let found = directory.read(|book| {
             let user = live_user(book, user).filter(|user| user.stamp() == stamp)?;
-            self.keeps_session(book, user).then(|| self.person(user, Credential::Session))
+            self.stays_logged_in(book, user).then(|| self.person(user, Credential::Session))
         });
         found.ok_or(AuthError::Invalid)
     }
 
     /// Somebody who was promoted since the log-in may be at a site where no administrator logs in.
-    fn keeps_session(&self, book: &DirectorySnapshot, user: &UserEntry) -> bool {
+    fn stays_logged_in(&self, book: &DirectorySnapshot, user: &UserEntry) -> bool {
         !user.is.administrator || self.site().is_none_or(|site| site.takes_keys_of(book, user))
     }
 
@@ -337,7 +337,11 @@ impl Authenticator {
         }
         self.parts.directory.read(|book| match principal.kind {
             PrincipalKind::Anonymous | PrincipalKind::Operator => true,
-            PrincipalKind::User(id) => live_user(book, id).is_some_and(|user| user.stamp() == checked),
+            PrincipalKind::User(id) => live_user(book, id).is_some_and(|user| {
+                // An authority's word and the operator's tokens stand for administrators at any site.
+                let is_local = !matches!(principal.via.credential, Credential::Site | Credential::Token);
+                user.stamp() == checked && (!is_local || self.stays_logged_in(book, user))
+            }),
             PrincipalKind::Robot(id) => live_robot(book, id, now).is_some_and(|robot| robot.stamp() == checked),
         })
     }

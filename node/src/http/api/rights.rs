@@ -6,8 +6,9 @@ use std::fmt::Write;
 use super::openapi::need;
 use super::route::{Need, PREFIX};
 use super::table;
-use crate::policy::Permission;
+use crate::auth::RepositoryAction::{Delete, Pull, Push};
 use crate::policy::roles::{PROJECT_VOCABULARY, PUBLIC_PROJECT, ROLES, SYSTEM_VOCABULARY, role_name, role_permissions};
+use crate::policy::{Permission, permission_of};
 
 const PREFACE: &str = "# Who may do what
 
@@ -27,6 +28,9 @@ pub(crate) fn markdown() -> String {
 
     out.push_str("\n## Routes\n");
     let _ = writeln!(out, "Paths are relative to `{PREFIX}`. A mark means that the project role is enough.\n");
+    let [pull, push, delete] = [Pull, Push, Delete].map(permission_of);
+    let _ =
+        writeln!(out, "Under `/v2`, reads need `{pull}`, pushes `{push}`, and deletes, also of a tag, `{delete}`.\n");
     header(&mut out, "route | takes");
     // One column more than the roles have.
     out = out.replacen("|---|", "|---|---|", 1);

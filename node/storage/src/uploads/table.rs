@@ -1,10 +1,11 @@
 //! Which sessions there are and who writes to each: the state all of this room shares.
 //!
 //! The table is in memory; sidecars are its copy on disk, read once, at start. A crash loses what the last sidecar of
-//! a session does not say.
+//! a session does not say. A sidecar is written at the end of each request, and every 64 MiB by default within a `PATCH`
+//! without `Content-Range`. Other requests are lost whole, since their clients repeat them from the start.
 //!
 //! A [`Claim`] is the exclusive right to one session, and the duty to leave its files as they should be. It travels
-//! with whoever writes: `Writer` → `Pen` → `Staged`.
+//! with whoever writes: `Writer` → `Pen` → `StagedBlob`.
 
 use std::collections::HashMap;
 use std::io;
@@ -461,7 +462,7 @@ impl Claim {
         self.whole = true;
     }
 
-    /// How many bytes a request may lose when the process is killed.
+    /// The bytes between two checkpoints of a request that makes any.
     pub(super) const fn every(&self) -> u64 {
         self.every
     }

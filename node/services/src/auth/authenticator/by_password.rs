@@ -229,10 +229,10 @@ impl Authenticator {
     }
 
     fn if_unchanged(&self, user: &UserEntry, credential: Credential) -> Option<Principal> {
-        let is_same = self
-            .parts
-            .directory
-            .read(|book| live_user(book, user.is.id).is_some_and(|now| now.stamp() == user.stamp()));
+        let is_same = self.parts.directory.read(|book| {
+            live_user(book, user.is.id)
+                .is_some_and(|now| now.stamp() == user.stamp() && self.stays_logged_in(book, now))
+        });
         is_same.then(|| self.person(user, credential))
     }
 
@@ -241,7 +241,9 @@ impl Authenticator {
         self.parts.directory.read(|book| match account {
             Account::Person(user) => {
                 let user = user.as_ref()?;
-                (book.user(&user.name)?.stamp() == user.stamp()).then(|| self.person(user, Credential::Password))
+                let now = book.user(&user.name)?;
+                (now.stamp() == user.stamp() && self.stays_logged_in(book, now))
+                    .then(|| self.person(user, Credential::Password))
             }
             Account::Directory(login) => {
                 let credential =

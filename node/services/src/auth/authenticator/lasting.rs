@@ -1,7 +1,7 @@
 //! Callers whose answers last, such as event streams: whether their credentials still hold. No state.
 
 use super::{Authenticator, carried};
-use crate::auth::{ClientCredentials, ClientSecret, Principal, PrincipalKind};
+use crate::auth::{ClientCredentials, ClientSecret, Principal};
 
 /// A caller who was authenticated, without its password.
 #[derive(Debug)]
@@ -29,10 +29,6 @@ impl Authenticator {
     #[must_use]
     pub fn still_holds(&self, caller: &CheckedCaller) -> bool {
         let is_open = |name| self.sessions.is_open(name, self.session_timeout(), self.parts.clock.monotonic());
-        let is_kept = || {
-            let PrincipalKind::User(id) = caller.principal.kind() else { return true };
-            self.parts.directory.read(|book| book.user_by_id(id).is_some_and(|user| self.keeps_session(book, user)))
-        };
-        self.is_unchanged(&caller.principal) && caller.session.as_ref().is_none_or(|name| is_open(name) && is_kept())
+        self.is_unchanged(&caller.principal) && caller.session.as_ref().is_none_or(is_open)
     }
 }
