@@ -297,6 +297,11 @@ impl Call {
         }
     }
 
+    /// The same, where it is known: a forwarded request does not say it.
+    pub(super) fn known_base(&self) -> Option<String> {
+        (self.through().is_none() || self.app.parts.settings.public_url.is_some()).then(|| self.base())
+    }
+
     /// A permit for `R` in `name`, or what would help.
     pub(super) fn permit<R: RepositoryRight>(&self, name: &RepositoryName) -> Result<Permit<R>, Error> {
         self.permit_or(name, || Challenge::repository(name, R::ACTION))

@@ -85,6 +85,7 @@ fn a_session_at_a_shop_changes_things_through_an_authority() {
         admin.send("GET", path, &there, &Value::Null).expect(200);
         ann.send("GET", path, &there, &Value::Null).expect(403);
     }
+    assert_eq!(admin.send("GET", "/systeminfo", &there, &Value::Null).expect(200).json()["external_url"], Value::Null);
     assert_eq!(admin.send("GET", "/mesh/session", &there, &Value::Null).json()["site"], name);
 
     // The sealed password is needed, opens only with its own session, and ends with it.

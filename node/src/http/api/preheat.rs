@@ -102,7 +102,7 @@ fn instance(ask: &Ask<'_>) -> PreheatInstance {
         name: MESH.into(),
         description: "The sites of this mesh".into(),
         vendor: VENDOR.into(),
-        endpoint: ask.call.base(),
+        endpoint: ask.call.known_base().unwrap_or_default(),
         auth_mode: "NONE".into(),
         status: "Healthy".into(),
         enabled: true,

@@ -77,10 +77,11 @@ pub(super) fn info(call: &Call) -> Result<Response, Error> {
         ..GeneralInfo::default()
     };
     if !call.principal.is_anonymous() && call.principal.scope_allows_administration() {
-        let base = call.base();
+        let base = call.known_base();
         info.current_time = Some(time(call.app.clock().now()));
-        info.registry_url = Some(base.split_once("://").map_or(base.as_str(), |(_, host)| host).to_owned());
-        info.external_url = Some(base);
+        info.registry_url =
+            base.as_deref().map(|base| base.split_once("://").map_or(base, |(_, host)| host).to_owned());
+        info.external_url = base;
         info.project_creation_restriction = text("project_creation_restriction");
         info.has_ca_root = Some(own_root(call).is_some());
         info.harbor_version = Some(format!("{FOLLOWS}-{VERSION}"));

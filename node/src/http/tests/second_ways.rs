@@ -101,6 +101,17 @@ async fn a_projects_log_does_not_name_the_project_of_a_robot() {
 }
 
 #[tokio::test]
+async fn a_change_that_calls_itself_replicated_is_found_under_its_account() {
+    let edge = Edge::start().await;
+    edge.push_image("open/app", Some("v1"), "app").await;
+    let mark = "Portolan-Replicated-From: 0123456789ab\r\n";
+    assert_eq!(edge.admin("DELETE", "/v2/open/app/manifests/v1", mark, b"").await.status, 202);
+    edge.drain().await;
+    let found = edge.order("GET", "/auditlog-exts?q=operation=delete,username=admin", Value::Null).await.json();
+    assert_eq!(found[0]["username"], "admin (replicated from 0123456789ab)", "{found}");
+}
+
+#[tokio::test]
 async fn a_field_without_effect_is_named_in_a_warning() {
     let edge = Edge::start().await;
     edge.enrol("ann").await;

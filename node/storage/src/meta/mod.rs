@@ -114,7 +114,16 @@ pub struct Act {
 /// In the actor of a record, separates the name from the mark of a forwarded change.
 pub const VIA_MARK: &str = " via:";
 
-/// The actor of a record without that mark.
+/// In an actor, begins the note of the registry where a replicated change was first made.
+pub const REPLICATED_MARK: &str = " (replicated from ";
+
+/// The account of an actor, without that note. The sender writes the note, so it must not hide an act from a search.
+#[must_use]
+pub fn account_name(actor: &str) -> &str {
+    actor.rsplit_once(REPLICATED_MARK).map_or(actor, |(name, _)| name)
+}
+
+/// The actor of a record without the mark of a forwarded change.
 #[must_use]
 pub fn actor_name(actor: &str) -> &str {
     actor.rsplit_once(VIA_MARK).map_or(actor, |(name, _)| name)

@@ -1,7 +1,7 @@
 //! Which sessions there are and who writes to each: the state all of this room shares.
 //!
 //! The table is in memory; sidecars are its copy on disk, read once, at start. A crash loses what the last sidecar of
-//! a session does not say. A sidecar is written at the end of each request, and every 64 MiB by default within a `PATCH`
+//! a session does not say. A sidecar is written at the end of each request of a session, and every 64 MiB by default within a `PATCH`
 //! without `Content-Range`. Other requests are lost whole, since their clients repeat them from the start.
 //!
 //! A [`Claim`] is the exclusive right to one session, and the duty to leave its files as they should be. It travels
@@ -167,7 +167,7 @@ fn is_download(principal: &str) -> bool {
 }
 
 impl Home {
-    /// Takes up the sessions an earlier process left, and removes every other file.
+    /// Takes up the sessions an earlier process left, and removes what is left of other uploads.
     pub(super) fn open(open: OpenUploads) -> io::Result<Self> {
         let OpenUploads { fs, dir, clock, entropy, scope, health, room, limits } = open;
         fs.create_dir_all(&dir)?;
@@ -178,8 +178,8 @@ impl Home {
         Ok(home)
     }
 
-    /// Lists the sessions of an earlier process again, unless they have expired or their file is too short, and removes all
-    /// other files. The bytes are checked when a session is used.
+    /// Lists the sessions of an earlier process again, unless they have expired or their file is too short, and removes the
+    /// files of all other uploads. The bytes are checked when a session is used.
     fn recover(&self) -> io::Result<()> {
         let files: HashMap<String, u64> = self
             .fs

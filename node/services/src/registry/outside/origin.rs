@@ -5,12 +5,12 @@
 //! that change, and may have a newer one.
 
 use protocol::record::governed::Upstream;
+use storage::meta::REPLICATED_MARK;
 
 use crate::auth::Actor;
 use crate::policy::{Permit, RepositoryRight};
 use crate::registry::Registry;
 
-const MARK: &str = " (replicated from ";
 /// Follows the origin in the header when the sender is the origin. A mesh may copy images to itself under other names.
 pub(super) const FIRST_HAND: &str = "; first-hand";
 const LENGTH: usize = 12;
@@ -39,7 +39,7 @@ pub(super) fn of_upstream(upstream: &Upstream) -> String {
 
 /// Where the change of this actor was first made; `None`: in this mesh.
 pub(super) fn of_actor(actor: &str) -> Option<String> {
-    let (_, rest) = actor.rsplit_once(MARK)?;
+    let (_, rest) = actor.rsplit_once(REPLICATED_MARK)?;
     rest.split_once(')').map(|(name, _)| name).filter(|name| is_name(name)).map(str::to_owned)
 }
 
@@ -47,7 +47,7 @@ pub(super) fn marked(actor: &Actor, origin: &str) -> Actor {
     if actor.name.len() > MAX_MARKED {
         return actor.clone();
     }
-    Actor { name: format!("{}{MARK}{origin})", actor.name).into(), via: actor.via }
+    Actor { name: format!("{}{REPLICATED_MARK}{origin})", actor.name).into(), via: actor.via }
 }
 
 impl Registry {

@@ -1,4 +1,4 @@
-//! The one place where a gate or a denial stops bytes: `read_manifest` calls `admit_manifest`, `read_blob` and mounts
+//! The one place where a gate or a denial stops bytes: reads of manifests call `admit_manifest`, `read_blob` and mounts
 //! call `admit_blob`, and copies call `admit_copy`. State: hints.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};

@@ -76,7 +76,7 @@ impl<'a> Taking<'a> {
             len: u32::try_from(len).unwrap_or(u32::MAX),
             at: entry.act.at,
             of_type: self.list(format!("t:{}", told.event_type().name()))?,
-            user: self.list(format!("u:{}", entry.act.actor))?,
+            user: self.list(format!("u:{}", crate::meta::account_name(&entry.act.actor)))?,
             project: match &told.scope {
                 Some(scope) => self.list(format!("p:{scope}"))?,
                 None => 0,

@@ -77,7 +77,7 @@ fn fits(filter: &AuditFilter, entry: &AuditEntry) -> bool {
     filter.operations.as_ref().is_none_or(|these| these.contains(&told.operation))
         && filter.kinds.as_ref().is_none_or(|these| these.contains(&told.kind))
         && filter.resource.as_ref().is_none_or(|text| text.fits(&told.resource))
-        && filter.username.as_ref().is_none_or(|text| text.fits(&act.actor))
+        && filter.username.as_ref().is_none_or(|text| text.fits(crate::meta::account_name(&act.actor)))
         && filter.since.is_none_or(|since| act.at >= since)
         && filter.until.is_none_or(|until| act.at <= until)
         && filter.succeeded.is_none_or(|succeeded| succeeded == (told.outcome == AuditOutcome::Done))
