@@ -120,6 +120,16 @@ impl DirectoryDraft<'_> {
         if was.contains_key(proxied::UPSTREAMS) && !settings.metadata.contains_key(proxied::UPSTREAMS) {
             proxied::forget(&mut settings.metadata);
         }
+        // No policy applies to a proxy cache, and the images that were pushed to the project would still be served.
+        let becomes_cache = !was.contains_key(proxied::UPSTREAMS) && settings.metadata.contains_key(proxied::UPSTREAMS);
+        let rules = self.book.placement_rules().of_project(&old);
+        if becomes_cache && rules.iter().any(|rule| !rule.policy().allowed_regions.is_empty()) {
+            return Err(DirectoryError::Refused(
+                "a replication policy keeps this project within some regions, which a proxy cache can't be: create \
+                 another project for the cache"
+                    .into(),
+            ));
+        }
         if settings == old.settings {
             return Ok(());
         }

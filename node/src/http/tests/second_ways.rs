@@ -112,6 +112,21 @@ async fn a_change_that_calls_itself_replicated_is_found_under_its_account() {
 }
 
 #[tokio::test]
+async fn a_project_does_not_leave_its_regions_by_becoming_a_cache() {
+    let edge = Edge::start().await;
+    edge.open_project("alpha").await;
+    let project = edge.order("GET", "/projects/alpha", Value::Null).await.json()["project_id"].take();
+    let upstream = json!({ "name": "far", "type": "docker-registry", "url": "https://far.example" });
+    assert_eq!(edge.order("POST", "/registries", upstream).await.status, 201);
+    let policy = json!({ "name": "eu", "allowed_regions": ["eu"], "scope": "p", "project_id": project });
+    let policy = number(&edge.order("POST", "/mesh/policies", policy).await);
+    let cache = json!({ "registries": ["far"] });
+    assert_eq!(edge.order("PUT", "/projects/alpha", cache.clone()).await.status, 403);
+    assert_eq!(edge.order("DELETE", &format!("/mesh/policies/{policy}"), Value::Null).await.status, 200);
+    assert_eq!(edge.order("PUT", "/projects/alpha", cache).await.status, 200);
+}
+
+#[tokio::test]
 async fn a_field_without_effect_is_named_in_a_warning() {
     let edge = Edge::start().await;
     edge.enrol("ann").await;
