@@ -161,11 +161,14 @@ fn a_promotion_does_not_make_a_session_at_a_shop_an_administrators() {
     let (hub, shop) = hub_and_shop();
     let (at_hub, at_shop) = (Browser::at(&hub, "ann", PILOT), Browser::at(&shop, "ann", PILOT));
     let by_password = || shop.web().signed_in("ann", PILOT).get("/api/v2.0/users/current").status;
-    assert_eq!(by_password(), 200);
+    let token = shop.web().signed_in("ann", PILOT).get("/service/token?scope=registry:catalog:*").expect(200).json();
+    let bearer = format!("Bearer {}", token["token"].as_str().unwrap());
+    let by_token = || shop.web().send("GET", "/v2/_catalog", &[("Authorization", &bearer)], &[]).status;
+    assert_eq!([by_password(), by_token()], [200, 200]);
     let path = format!("/users/{}/sysadmin", at_hub.get("/users/current")["user_id"]);
     Browser::at(&hub, "admin", PASSWORD).send("PUT", &path, &[], &json!({ "sysadmin_flag": true })).expect(200);
     let has_ended = || (at_shop.send("GET", "/users/current", &[], &Value::Null).status == 401).then_some(());
     wait::until("the end of the session", SOON, has_ended);
-    assert_eq!(by_password(), 401, "a password that was right a moment ago");
+    assert_eq!([by_password(), by_token()], [401, 401], "both were right a moment ago");
     assert_eq!(at_hub.get("/users/current")["sysadmin_flag"], true);
 }

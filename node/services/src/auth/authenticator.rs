@@ -275,6 +275,7 @@ impl Authenticator {
                 let found = self.parts.directory.read(|book| match kind {
                     "u" => {
                         let user = live_user(book, id).filter(|user| user.stamp() == claims.generation)?;
+                        let user = Some(user).filter(|user| self.stays_logged_in(book, user))?;
                         Some(self.person(user, Credential::Token))
                     }
                     "r" => {
@@ -309,9 +310,10 @@ impl Authenticator {
         found.ok_or(AuthError::Invalid)
     }
 
-    /// Somebody who was promoted since the log-in may be at a site where no administrator logs in.
+    /// Somebody who was promoted since the log-in may be at a site where no administrator logs in. The built-in one is
+    /// never promoted, and the operator's tokens name it at any site.
     fn stays_logged_in(&self, book: &DirectorySnapshot, user: &UserEntry) -> bool {
-        !user.is.administrator || self.site().is_none_or(|site| site.takes_keys_of(book, user))
+        !user.is.administrator || user.is_built_in() || self.site().is_none_or(|site| site.takes_keys_of(book, user))
     }
 
     fn person(&self, user: &UserEntry, credential: Credential) -> Principal {
@@ -338,9 +340,9 @@ impl Authenticator {
         self.parts.directory.read(|book| match principal.kind {
             PrincipalKind::Anonymous | PrincipalKind::Operator => true,
             PrincipalKind::User(id) => live_user(book, id).is_some_and(|user| {
-                // An authority's word and the operator's tokens stand for administrators at any site.
-                let is_local = !matches!(principal.via.credential, Credential::Site | Credential::Token);
-                user.stamp() == checked && (!is_local || self.stays_logged_in(book, user))
+                // An authority's word stands for an administrator at any site.
+                let is_vouched = principal.via.credential == Credential::Site;
+                user.stamp() == checked && (is_vouched || self.stays_logged_in(book, user))
             }),
             PrincipalKind::Robot(id) => live_robot(book, id, now).is_some_and(|robot| robot.stamp() == checked),
         })
