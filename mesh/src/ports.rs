@@ -39,6 +39,11 @@ pub trait BlobSource: Debug + Send + Sync + 'static {
     /// What is known of a blob; `None` when it is not here.
     fn held<'a>(&'a self, digest: &'a Digest) -> PortFuture<'a, Option<BlobInfo>>;
 
+    /// Whether this site had the blob and found its copy damaged.
+    fn is_damaged<'a>(&'a self, _digest: &'a Digest) -> PortFuture<'a, bool> {
+        Box::pin(async { Ok(false) })
+    }
+
     /// Bytes of a blob from `offset`, at most `limit`; empty at the end.
     fn read<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes>;
 

@@ -342,6 +342,7 @@ impl Node {
             entropy: Arc::clone(&world.entropy),
             advertised: part::advertised(config),
         });
+        site.open_catch_up(first_start && !is_founder).await?;
         let audit = Audit::new(AuditParts {
             log: audit,
             fs: Arc::clone(&world.fs),

@@ -69,6 +69,12 @@ impl BlobServer {
         Ok(held.filter(|_| may))
     }
 
+    /// Whether the peer would get the blob if this site's copy were sound. Like `known`, it does the same work for all.
+    async fn is_damaged_for(&self, link: &Link, want: &Want) -> io::Result<bool> {
+        let may = self.rights.may_give(&link.peer(), &want.scope, &want.digest).await?;
+        Ok(self.source.is_damaged(&want.digest).await? && may)
+    }
+
     fn shared(&self, place: Place) -> Shared {
         let mut reads = self.reads.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(shared) = reads.get(&place).and_then(Weak::upgrade) {
@@ -253,6 +259,8 @@ async fn give(link: &Link, giver: &BlobServer, want: Want, exchange: Exchange) -
     }
     let held = giver.known(link, &want.scope, &want.digest).await?;
     let verdict = match held {
+        // A reset stream is a failure to every version. `NotHere` would become a 404.
+        None if giver.is_damaged_for(link, &want).await? => return Err(Stopped::Gone),
         None => Verdict::NotHere,
         Some(BlobInfo { root, .. }) if want.root.is_some_and(|wanted| wanted != root) => Verdict::OtherRoot,
         Some(BlobInfo { size, root }) => Verdict::Here { size, root },

@@ -48,7 +48,10 @@ impl Prefetch {
         }
         let line = |FetchedImage { image, report }: &FetchedImage| {
             let (came, here) = (words::count(report.blobs, "blob", "blobs"), words::count(report.here, "was", "were"));
-            format!("{}: {came} came ({}), {here} here\n", plain::line(image), bytes(report.bytes))
+            let missing = words::count(report.missing_platforms, "platform", "platforms");
+            let warning = format!("warning: the index has no image for {missing} of proxy_cache_platforms\n");
+            let warning = if report.missing_platforms > 0 { warning.as_str() } else { "" };
+            format!("{}: {came} came ({}), {here} here\n{warning}", plain::line(image), bytes(report.bytes))
         };
         session.terminal.answer(&all.iter().map(line).collect::<String>(), &all)?;
         Ok(Exit::Ok)

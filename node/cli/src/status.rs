@@ -3,6 +3,7 @@
 use protocol::Timestamp;
 use serde_json::json;
 use wire::Received;
+use wire::images::{IncompleteImage, OutageStatus};
 use wire::node::{LastRun, NodeStatus};
 
 use super::Session;
@@ -69,6 +70,7 @@ fn screen(status: &NodeStatus, https: Option<&Check>, wrong: &[String], now: Tim
     for name in &status.deleted_unseen {
         rows.push(row("deleted", format!("project {name} was deleted with unseen pushes: portolan deleted list")));
     }
+    rows.extend(outage(&status.outage, now));
     if let Some(check) = https {
         rows.push(row(check.name, check.cause.clone()));
         rows.extend(check.fix.iter().map(|fix| row("", format!("fix: {fix}"))));
@@ -81,6 +83,23 @@ fn screen(status: &NodeStatus, https: Option<&Check>, wrong: &[String], now: Tim
     }
     // Colours come last: a cell shows them as text.
     columns(&rows).replacen(health, &terminal.word(tone, health), 1)
+}
+
+/// Stale tags and incomplete images: a count of each, and the first few.
+fn outage(status: &OutageStatus, now: Timestamp) -> Vec<Vec<String>> {
+    let mut rows = Vec::new();
+    if status.stale_tags > 0 {
+        let tags = count(status.stale_tags, "tag is", "tags are");
+        rows.push(row("stale", format!("{tags} served at an earlier version: see portolan why pull IMAGE")));
+        rows.extend(status.stale.iter().map(|tag| row("", format!("{}, first {}", tag.image, ago(now, tag.since)))));
+    }
+    if status.incomplete_images > 0 {
+        let images = count(status.incomplete_images, "pulled image lacks", "pulled images lack");
+        rows.push(row("pending", format!("{images} layers, which are fetched in the background")));
+        let obstacle = |image: &IncompleteImage| Some(format!("{}: {}", image.image, image.obstacle.as_ref()?));
+        rows.extend(status.incomplete.iter().filter_map(obstacle).map(|line| row("", line)));
+    }
+    rows
 }
 
 fn row(name: &str, text: String) -> Vec<String> {

@@ -18,6 +18,7 @@ use super::*;
 use crate::config::{DiscoveryMode, USUAL_MESH_LISTEN};
 use crate::http::PeerAcceptor;
 use crate::mesh::blobs::SiteBlobs;
+use crate::mesh::damage::DamageChecks;
 use crate::mesh::door::SiteDoor;
 use crate::mesh::services::SiteServices;
 use crate::mesh::site::leaving::has_left;
@@ -175,12 +176,13 @@ impl Taken {
         {
             tracing::warn!(%error, "the invitation's grants can't be stored now; other sites will send them again");
         }
+        let damage = DamageChecks::new(Arc::clone(&blobs), Arc::clone(&world.clock), config.scrub.rate.0);
         let member = MeshMember::start(MemberParts {
             secret: secret.clone(),
             mesh: MeshId::of(&store.meta().membership().root),
             network: Arc::<Endpoint>::clone(&endpoint),
             store: Arc::clone(site.records()) as Arc<dyn mesh::ports::RecordStore>,
-            services: Arc::new(SiteServices { site: Arc::clone(site), condition }),
+            services: Arc::new(SiteServices { site: Arc::clone(site), condition, damage }),
             giver: Arc::new(BlobServer::new(Arc::clone(&blobs) as Arc<_>, blobs)),
             seeds: seeds.sites,
             beacon: beacon(config, endpoint.local_addr().unwrap_or(listen)),

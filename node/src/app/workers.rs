@@ -76,6 +76,10 @@ impl Node {
         self.until_stopped("held tags", async move { registry.follow_held_tags().await });
         let registry = self.registry.clone();
         self.until_stopped("replication policies", async move { registry.follow_placement().await });
+        let registry = self.registry.clone();
+        self.until_stopped("pulled images", async move { registry.keep_images_whole().await });
+        let (site, directory) = (Arc::clone(&self.site), Arc::clone(self.registry.directory()));
+        self.until_stopped("first reconciliation", async move { site.follow_catch_up(&directory).await });
         let (site, names) = (Arc::clone(&self.site), config.mesh.names());
         self.until_stopped("names of sites", async move { site.follow_names(&RealNetwork, &names).await });
         let site = Arc::clone(&self.site);

@@ -2,7 +2,8 @@
 //! operator's own listener, and for who may see the list of registries.
 //!
 //! A node whose store became read-only stays ready: it still serves pulls, which is what an edge is for, and says
-//! `read-only` in the body and in the metrics. It is not ready before it has recovered, and not while it drains.
+//! `read-only` in the body and in the metrics. It is not ready before it has recovered, before the first reconciliation
+//! after a join, and while it drains.
 
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
@@ -39,6 +40,9 @@ pub(super) async fn answer(call: &mut Call) -> Result<Response, Error> {
 fn ready(call: &Call) -> Response {
     if let Some(why) = call.app.readiness().not_ready() {
         return text(StatusCode::SERVICE_UNAVAILABLE, if why == "draining" { "draining\n" } else { "starting\n" });
+    }
+    if call.registry().site().is_catching_up() {
+        return text(StatusCode::SERVICE_UNAVAILABLE, "catching up\n");
     }
     let read_only = call.app.parts.health.read_only().is_some();
     text(StatusCode::OK, if read_only { "ready, read-only\n" } else { "ready\n" })

@@ -104,6 +104,10 @@ async fn route(call: &mut Call, body: &mut Receiving) -> (&'static str, Result<R
         Surface::Mirror(_) if !path.starts_with("/v2/") => return ("unknown", Err(Error::no_route())),
         Surface::Main | Surface::Socket | Surface::Mirror(_) => {}
     }
+    if call.registry().site().is_catching_up() && (path.starts_with("/v2/") || path == "/service/token") {
+        let message = "this site has joined a mesh and has not received its records yet: try again";
+        return ("catching-up", Err(Error::unavailable(5, message)));
+    }
     if !path.starts_with("/v2/") {
         return Box::pin(router::answer(call, body)).await;
     }

@@ -117,6 +117,17 @@ impl Scrub {
         Ok(self.report)
     }
 
+    /// Checks one blob, and sets it aside if it is damaged.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn check(mut self, digest: &Digest) -> Result<ScrubReport, StoreError> {
+        if let Some(row) = self.store.meta().held(digest).await? {
+            self.row(digest, &row).await?;
+        }
+        Ok(self.report)
+    }
+
     /// One page of rows; the position after it, or `None` when the scope stops.
     async fn rows(&mut self, after: Option<Digest>) -> Result<Option<Position>, StoreError> {
         let page = self.store.meta().all_held(after, PAGE).await?;

@@ -1,6 +1,6 @@
 //! Where an image is and how it gets here: the sites that hold it, prefetching, and the plan for a pull.
 
-use protocol::Digest;
+use protocol::{Digest, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +42,9 @@ pub struct PrefetchReport {
     pub bytes: u64,
     /// Blobs that were already present.
     pub here: u64,
+    /// The number of the project's platforms for which the index has no image.
+    #[serde(default)]
+    pub missing_platforms: u64,
 }
 
 /// How the node would answer a pull of a tag.
@@ -57,6 +60,13 @@ pub struct PullExplanation {
     pub asked_seconds_ago: Option<u64>,
     /// Whether that manifest is cached. Always true in a project without upstreams.
     pub is_here: bool,
+    /// Whether a client that starts empty can pull the tag's newest version from this site's disk.
+    #[serde(default)]
+    pub is_whole: bool,
+    /// The earlier version that is served while the newest can't be fetched.
+    #[schemars(with = "Option<String>")]
+    #[serde(default)]
+    pub fallback: Option<Digest>,
     /// The node's next step, in words.
     pub then: String,
 }
@@ -67,4 +77,43 @@ pub struct PullUpstream {
     pub name: String,
     /// Whether it is skipped for a while after failures.
     pub left_alone: bool,
+}
+
+/// Tags and images that an outage affects at one site.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OutageStatus {
+    /// The number of tags whose last pull got an earlier version.
+    pub stale_tags: u64,
+    /// The first few of them.
+    pub stale: Vec<StaleTag>,
+    /// The number of images that were pulled here and still lack layers.
+    pub incomplete_images: u64,
+    /// The first few of them.
+    pub incomplete: Vec<IncompleteImage>,
+}
+
+/// A tag that is served at an earlier version, because the newest can't be fetched.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StaleTag {
+    /// `PROJECT/REPOSITORY:TAG`.
+    pub image: String,
+    #[schemars(with = "String")]
+    pub served: Digest,
+    #[schemars(with = "String")]
+    pub newest: Digest,
+    /// The first such pull since the node started, in milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub since: Timestamp,
+}
+
+/// An image whose remaining layers the site fetches in the background.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct IncompleteImage {
+    /// `PROJECT/REPOSITORY@DIGEST`.
+    pub image: String,
+    /// The time of the pull, in milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub since: Timestamp,
+    /// The obstacle of the last attempt; null before there was one.
+    pub obstacle: Option<String>,
 }

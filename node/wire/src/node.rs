@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::deleted::HoldTotals;
+use crate::images::OutageStatus;
 use crate::replication_status::ReplicationTrouble;
 use crate::scanning::ScanningStatus;
 
@@ -63,6 +64,11 @@ pub struct NodeStatus {
     pub replication: Vec<ReplicationTrouble>,
     /// A reverse proxy that does not report whether clients use HTTPS.
     pub silent_proxy: Option<IpAddr>,
+    /// Whether the site has joined a mesh and has not received its records yet. It answers registry clients with 503.
+    #[serde(default)]
+    pub catching_up: bool,
+    #[serde(default)]
+    pub outage: OutageStatus,
 }
 
 impl NodeStatus {
@@ -72,6 +78,7 @@ impl NodeStatus {
         faults.extend(self.read_only.as_deref().map(NodeFault::ReadOnly));
         faults.extend(self.disk.refusing_uploads.as_deref().map(NodeFault::RefusesUploads));
         faults.extend(self.out_of_mesh.as_deref().map(NodeFault::OutOfMesh));
+        faults.extend(self.catching_up.then_some(NodeFault::CatchingUp));
         faults.extend(self.contested_ids.iter().map(|ids| NodeFault::DuplicateId(ids)));
         faults.extend(self.made_twice.iter().map(|advice| NodeFault::MadeTwice(advice)));
         faults.extend(self.scrub.as_ref().and_then(|run| match &run.outcome {
@@ -95,7 +102,9 @@ impl NodeStatus {
             NodeFault::ScrubFailed(..) => Some(format!("{LAST_RUN}scrub failed")),
             NodeFault::GcFailed(..) => Some(format!("{LAST_RUN}garbage collection failed")),
             NodeFault::Replication(trouble) => Some(format!("{REPLICATION}{}", trouble.state.words())),
-            NodeFault::OutOfMesh(_) | NodeFault::DuplicateId(_) | NodeFault::MadeTwice(_) => None,
+            NodeFault::OutOfMesh(_) | NodeFault::CatchingUp | NodeFault::DuplicateId(_) | NodeFault::MadeTwice(_) => {
+                None
+            }
         })
     }
 }
@@ -106,6 +115,7 @@ pub enum NodeFault<'a> {
     ReadOnly(&'a str),
     RefusesUploads(&'a str),
     OutOfMesh(&'a str),
+    CatchingUp,
     DuplicateId(&'a str),
     MadeTwice(&'a str),
     Damage(Timestamp, &'a ScrubReport),
@@ -120,6 +130,7 @@ impl fmt::Display for NodeFault<'_> {
             Self::ReadOnly(cause) => write!(f, "refuses writes: {cause}"),
             Self::RefusesUploads(cause) => write!(f, "refuses uploads: {cause}"),
             Self::OutOfMesh(cause) => write!(f, "is not taking part in its mesh: {cause}"),
+            Self::CatchingUp => f.write_str("has not received its mesh's records yet, and answers clients with 503"),
             Self::DuplicateId(ids) => {
                 write!(f, "duplicate ID, to be resolved by the site that owns its ID range: {ids}")
             }

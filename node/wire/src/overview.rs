@@ -83,6 +83,8 @@ pub enum ProblemKind {
     JobFailed,
     /// A replication policy fails or lags at this site.
     Replication,
+    /// This site serves earlier versions of tags, because it can't fetch the newest.
+    StaleTags,
     /// An upstream registry fails.
     UpstreamUnhealthy,
     /// An upstream registry limits this site's requests.

@@ -82,6 +82,12 @@ pub struct ProjectMetadata {
     pub severity: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub auto_scan: Option<String>,
+    /// Whether a site serves a tag's last whole version while the newest can't be fetched. Default: true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tag_fallback: Option<String>,
+    /// Whether a site fetches the layers that a client's pull left out. Default: true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub complete_pulls: Option<String>,
     /// Whether verdicts are also published as signed attestations.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub publish_verdicts: Option<String>,

@@ -77,6 +77,8 @@ pub enum ReplicationState {
     NoSource,
     /// Fetching fails for another reason.
     Failing,
+    /// All that exists is there, but an index has no image for a platform of the policy.
+    NoPlatform,
     /// An administrator stopped the job.
     Stopped,
     Disabled,
@@ -110,6 +112,7 @@ impl ReplicationState {
             Self::DiskFull => "disk full",
             Self::NoSource => "no reachable site has the images",
             Self::Failing => "failing",
+            Self::NoPlatform => "an image lacks a platform",
             Self::Stopped => "stopped",
             Self::Disabled => "disabled",
             Self::Unreadable => "can't read the policy",

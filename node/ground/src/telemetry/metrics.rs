@@ -181,6 +181,8 @@ pub struct Metrics {
     pub pulls_warned: Counter,
     /// The progress of replication policies.
     pub replication: super::ReplicationLevels,
+    /// Stale tags and incomplete images.
+    pub outage: super::OutageLevels,
     gc_runs: Counter,
     gc_freed: Counter,
     gc_freed_bytes: Counter,
@@ -255,6 +257,7 @@ impl Metrics {
             pulls_refused: Counter::default(),
             pulls_warned: Counter::default(),
             replication: super::ReplicationLevels::default(),
+            outage: super::OutageLevels::default(),
             gc_runs: Counter::default(),
             gc_freed: Counter::default(),
             gc_freed_bytes: Counter::default(),
@@ -272,6 +275,7 @@ impl Metrics {
         metrics.register_store();
         metrics.mesh.register(&mut metrics.registry);
         metrics.replication.register(&mut metrics.registry);
+        metrics.outage.register(&mut metrics.registry);
         metrics.register_proxy();
         metrics
     }

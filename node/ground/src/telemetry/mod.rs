@@ -7,11 +7,13 @@ mod client_totals;
 pub mod logs;
 mod mesh_levels;
 pub mod metrics;
+mod outage_levels;
 mod replication_levels;
 pub mod request_id;
 
 pub use client_totals::ClientTotals;
 pub use mesh_levels::MeshLevels;
 pub use metrics::{Gauges, Metrics, ProxyNumbers, UpstreamNumbers};
+pub use outage_levels::OutageLevels;
 pub use replication_levels::ReplicationLevels;
 pub use request_id::RequestIds;

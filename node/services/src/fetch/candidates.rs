@@ -31,7 +31,7 @@ fn put_forward(candidates: &mut Vec<NodeKey>, hinted: usize, keepers: Vec<NodeKe
 }
 
 impl Fetch {
-    /// The sites to ask, best first. `trail` gets the reason for each, and the sites that are passed over.
+    /// The sites to ask, best first and suspects last. `trail` gets the reason for each, and the sites that are passed over.
     pub(super) async fn sites_to_ask(
         &self,
         member: &MeshMember,
@@ -65,16 +65,14 @@ impl Fetch {
         for peer in keepers.iter().filter(|peer| pushers.contains(peer) && !candidates.contains(peer)) {
             consider(peer, SourceReply::Away);
         }
-        let (now, mut asked) = (self.0.parts.clock.monotonic(), Vec::new());
-        for peer in candidates {
-            if self.0.shunned.has(&peer, now) {
-                consider(&peer, SourceReply::Shunned);
-            } else if asked.len() < ASKED {
-                consider(&peer, SourceReply::NotAsked);
-                asked.push(peer);
-            }
+        let now = self.0.parts.clock.monotonic();
+        let is_suspect = |peer: &NodeKey| self.0.suspects.has(*peer, wanted.digest, now);
+        candidates.truncate(ASKED);
+        candidates.sort_by_key(is_suspect);
+        for peer in &candidates {
+            consider(peer, if is_suspect(peer) { SourceReply::Suspected } else { SourceReply::NotAsked });
         }
-        asked
+        candidates
     }
 
     /// For a download that can wait: the preferred site, then some of this region, then the others in their order.

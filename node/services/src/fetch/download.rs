@@ -214,7 +214,8 @@ impl Inner {
                     }
                 }
             }
-            if desk.writer.info().offset < before + GROUP as u64 {
+            let has_another = sources.iter().any(|source| source.has_another_source());
+            if desk.writer.info().offset < before + GROUP as u64 && !has_another {
                 break;
             }
         }

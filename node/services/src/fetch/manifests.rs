@@ -214,10 +214,15 @@ impl Fetch {
         trail: &TransferTrail,
     ) -> Result<Option<Manifest>, FetchError> {
         let WantedContent { repository, digest, project, .. } = wanted;
-        let bytes = match whole(peers, wanted, trail).await {
-            Ok(bytes) => bytes,
-            Err(SourceError::Absent(_)) => return Err(FetchError::Absent),
-            Err(SourceError::Unreachable(why) | SourceError::Broken(why)) => return Err(FetchError::Unreachable(why)),
+        let bytes = loop {
+            match whole(peers, wanted, trail).await {
+                Ok(bytes) => break bytes,
+                Err(_) if peers.has_another_source() => {}
+                Err(SourceError::Absent(_)) => return Err(FetchError::Absent),
+                Err(SourceError::Unreachable(why) | SourceError::Broken(why)) => {
+                    return Err(FetchError::Unreachable(why));
+                }
+            }
         };
         let actual = Digest::of(digest.algorithm(), &bytes);
         if actual != *digest {

@@ -10,6 +10,7 @@
 //! State: [`Fetch`] owns the table of running downloads. After a crash, the next download of a digest resumes its
 //! upload session.
 
+mod available;
 mod background;
 mod candidates;
 mod download;
@@ -20,6 +21,7 @@ mod paced;
 mod pages;
 mod peers;
 mod source;
+mod suspects;
 #[cfg(test)]
 pub(crate) mod tests;
 mod trail;
@@ -138,7 +140,7 @@ struct Inner {
     parsing: WorkSlots,
     manifests: manifests::ManifestDownloads,
     page_slots: Arc<Semaphore>,
-    shunned: peers::Shunned,
+    suspects: suspects::Suspects,
     link_shares: peers::LinkShares,
     transfers: Arc<transfers::TransferLog>,
     received_from_sites: AtomicU64,
@@ -175,7 +177,7 @@ impl Fetch {
             parsing: WorkSlots::new(WorkLimits::for_pulls(2, 1)),
             manifests: manifests::ManifestDownloads::default(),
             page_slots: Arc::new(Semaphore::new(pages::AT_ONCE)),
-            shunned: peers::Shunned::default(),
+            suspects: suspects::Suspects::default(),
             link_shares: peers::LinkShares::default(),
         }))
     }
@@ -272,6 +274,12 @@ impl Fetch {
         let OpenFetch { directory, site, store, .. } = &self.0.parts;
         let Some(residency) = directory.read(|book| RepositoryResidency::of(book, repository)) else { return Ok(()) };
         site.check_residency(Some(&residency), &store.meta().author())
+    }
+
+    /// Whether a blob is being downloaded, from any source.
+    #[must_use]
+    pub fn is_downloading(&self, blob: &Digest) -> bool {
+        self.0.downloads().keys().any(|(_, digest)| digest == blob)
     }
 
     /// How many downloads are on.

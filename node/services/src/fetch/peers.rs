@@ -1,10 +1,12 @@
 //! Other sites as a source: who is likely to have a blob is asked first, the next one soon after, and the first that has
 //! it gives it, in pieces that prove themselves.
 //!
-//! State: [`Shunned`] owns who gave what was not so, for a while; [`LinkShares`] the places at each site.
+//! Content counts as absent only when every site that may hold the project has said so.
+//!
+//! State: [`LinkShares`] owns the places at each site.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -27,10 +29,10 @@ use super::paced::{AllowedRange, CurrentPace, Throttle};
 use super::source::{ContentSource, ContentStream, Pieces, SourceError, SourceFuture, WantedContent};
 use super::{Fetch, FetchBasis, SourceReply, TransferTrail};
 use crate::mesh::blobs::repository_scope;
-use crate::mesh::some;
+use crate::mesh::{damage, some};
 
 /// How long one site is waited for before the next is asked as well.
-const HEDGE: Duration = Duration::from_millis(400);
+pub(super) const HEDGE: Duration = Duration::from_millis(400);
 
 /// The same for a paced download. Two sites that both answer would spend its budget twice.
 const PACED_HEDGE: Duration = Duration::from_secs(2);
@@ -39,34 +41,10 @@ const PACED_HEDGE: Duration = Duration::from_secs(2);
 const REACH: Duration = Duration::from_secs(6);
 
 /// How long a link may give no answer before another one to the same site is tried.
-const DOUBT: Duration = Duration::from_secs(4);
+pub(super) const DOUBT: Duration = Duration::from_secs(4);
 
 /// Longest wait for all of them.
 const ANSWERS: Duration = Duration::from_secs(20);
-
-/// How long one that gave what was not so is not asked.
-const SHUN: Duration = Duration::from_secs(600);
-
-/// Most that are remembered for it.
-const MAX_SHUNNED: usize = 1024;
-
-/// Sites that are not asked, each until a monotonic time.
-#[derive(Debug, Default)]
-pub(super) struct Shunned(Mutex<BTreeMap<NodeKey, Duration>>);
-
-impl Shunned {
-    fn add(&self, peer: NodeKey, now: Duration) {
-        let mut shunned = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        shunned.retain(|_, until| *until > now);
-        if shunned.len() < MAX_SHUNNED {
-            shunned.insert(peer, now + SHUN);
-        }
-    }
-
-    pub(super) fn has(&self, peer: &NodeKey, now: Duration) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(peer).is_some_and(|until| *until > now)
-    }
-}
 
 /// A site answers only so many requests of a link at once, in order of arrival. One place stays free for small content.
 const FROM_SITE: WorkLimits = WorkLimits::for_pulls(exchange::AT_ONCE - 1, exchange::AT_ONCE * 3 / 4);
@@ -96,6 +74,8 @@ pub(super) struct Peers {
     member: Arc<MeshMember>,
     /// Who gave bytes of the download at hand.
     gave: Mutex<Vec<NodeKey>>,
+    /// Whether a site has become a suspect since the download last asked.
+    has_new_suspect: Arc<AtomicBool>,
     throttle: Throttle,
 }
 
@@ -131,7 +111,13 @@ impl Fetch {
     /// The same for a download that may have a pace.
     pub(super) fn throttled_peers(&self, throttle: Throttle) -> Option<Arc<dyn ContentSource>> {
         let member = Arc::clone(self.0.parts.site.member()?);
-        Some(Arc::new(Peers { fetch: self.clone(), member, gave: Mutex::default(), throttle }))
+        Some(Arc::new(Peers {
+            fetch: self.clone(),
+            member,
+            gave: Mutex::default(),
+            has_new_suspect: Arc::default(),
+            throttle,
+        }))
     }
 }
 
@@ -158,7 +144,7 @@ impl Peers {
             offset,
             length: range.length,
         };
-        let (asked, mut next) = (candidates.len(), candidates.iter().copied());
+        let (asked, mut next) = (candidates.len(), candidates.iter().copied().peekable());
         let (tell, mut told) = mpsc::channel(ASKED);
         let (mut waiting, mut unreachable) = (0_usize, None);
         let mut late = self.clock().sleep(ANSWERS);
@@ -171,6 +157,13 @@ impl Peers {
             } else if waiting == 0 {
                 break;
             }
+            // A suspect must not win the race against a sound site that is merely further away.
+            let is_suspect = |peer: &NodeKey| self.fetch.0.suspects.has(*peer, wanted.digest, self.clock().monotonic());
+            let hedge = match next.peek() {
+                Some(peer) if is_suspect(peer) => DOUBT,
+                Some(_) | None if is_paced => PACED_HEDGE,
+                Some(_) | None => HEDGE,
+            };
             tokio::select! {
                 Some((peer, answer)) = told.recv() => {
                     waiting -= 1;
@@ -181,7 +174,7 @@ impl Peers {
                         Err(SourceError::Unreachable(why) | SourceError::Broken(why)) => unreachable = Some(why),
                     }
                 }
-                () = self.clock().sleep(if is_paced { PACED_HEDGE } else { HEDGE }), if next.len() > 0 => {}
+                () = self.clock().sleep(hedge), if next.len() > 0 => {}
                 () = &mut late => {
                     unreachable = Some("the sites that may have it do not answer".into());
                     break;
@@ -190,13 +183,13 @@ impl Peers {
         }
         // Who is known to be away is not asked, and may have it.
         let away = self.fetch.away(&scope).await;
-        // A site that came back during the search was not asked, and is no longer away.
-        if unreachable.is_none() && asked < ASKED {
-            let (known, now) = (self.member.candidates(scope, vec![wanted.digest]).await, self.clock().monotonic());
-            let is_new = |peer: &NodeKey| !candidates.contains(peer) && !self.fetch.0.shunned.has(peer, now);
-            let returned = known.iter().map(|(peer, _)| peer).find(|peer| is_new(peer));
-            unreachable = returned.map(|peer| format!("{} has only just connected: try again", name(peer)));
-        }
+        // So may a site beyond the first few, or one that came back during the search.
+        let roster = self.fetch.0.parts.site.records().present();
+        let is_unasked =
+            |peer: &&NodeKey| **peer != roster.me() && roster.may_hold(peer, &scope) && !candidates.contains(peer);
+        let unasked =
+            roster.keys().iter().find(is_unasked).map(|peer| format!("{} was not asked: try again", name(peer)));
+        let unreachable = unreachable.or(unasked);
         Err(match (away, unreachable) {
             (Some(away), _) => {
                 SourceError::Unreachable(format!("no reachable site has it, and {away} can't be reached"))
@@ -267,18 +260,34 @@ impl Fetch {
                 Ok(PeerBlobAnswer::NotHere | PeerBlobAnswer::OtherRoot) => {
                     return Err(SourceError::Absent("a site".into()));
                 }
-                Err(fault) => return Err(self.failed(link.peer(), &fault)),
+                Err(fault) => return Err(self.failed(link, &request, &fault).0),
             }
         }
     }
 
-    fn failed(&self, peer: NodeKey, fault: &PeerBlobError) -> SourceError {
+    /// The error of a failed request, and whether it has made the site or its copy a suspect.
+    fn failed(&self, link: &Link, request: &PeerBlobRequest, fault: &PeerBlobError) -> (SourceError, bool) {
+        let (peer, digest, now) = (link.peer(), request.digest, self.0.parts.clock.monotonic());
+        let is_bad_copy = matches!(fault, PeerBlobError::Piece(_));
         // The expected size comes from a manifest, whose author can write any number.
-        if fault.is_lie() && !matches!(fault, PeerBlobError::Size { .. }) {
-            tracing::warn!(?peer, %fault, "a site sent invalid data and is skipped for a while");
-            self.0.shunned.add(peer, self.0.parts.clock.monotonic());
+        let is_new = fault.is_lie()
+            && !matches!(fault, PeerBlobError::Size { .. })
+            && self.0.suspects.add(peer, is_bad_copy.then_some(digest), now);
+        if is_new {
+            let site = self.0.parts.site.name_of(&peer);
+            tracing::warn!(site, %digest, %fault, "a site sent invalid data, and is asked last for a while");
         }
-        SourceError::Broken(fault.to_string())
+        if is_new && is_bad_copy {
+            let (report, late) =
+                (damage::report(link.clone(), request.scope, digest), self.0.parts.clock.sleep(ANSWERS));
+            self.0.parts.scope.spawn("report of a damaged blob", async move {
+                tokio::select! {
+                    () = report => {}
+                    () = late => {}
+                }
+            });
+        }
+        (SourceError::Broken(fault.to_string()), is_new)
     }
 }
 
@@ -311,8 +320,8 @@ impl ContentSource for Peers {
                 length: range.length,
             };
             let (throttle, charged) = (self.throttle.clone(), range.spend());
-            let pieces =
-                FromPeer { fetch: self.fetch.clone(), link, request, incoming, throttle, charged, _place: place };
+            let (fetch, has_new_suspect) = (self.fetch.clone(), Arc::clone(&self.has_new_suspect));
+            let pieces = FromPeer { fetch, link, request, incoming, throttle, charged, has_new_suspect, _place: place };
             Ok(ContentStream { size, at, pieces: Box::new(pieces) })
         })
     }
@@ -322,8 +331,12 @@ impl ContentSource for Peers {
         let now = self.clock().monotonic();
         for peer in self.gave.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
             tracing::warn!(?peer, digest = %wanted.digest, "a site sent the wrong blob");
-            self.fetch.0.shunned.add(peer, now);
+            self.fetch.0.suspects.add(peer, None, now);
         }
+    }
+
+    fn has_another_source(&self) -> bool {
+        self.has_new_suspect.swap(false, Ordering::Relaxed)
     }
 }
 
@@ -336,6 +349,7 @@ struct FromPeer {
     throttle: Throttle,
     /// The pace that allowed the present range.
     charged: CurrentPace,
+    has_new_suspect: Arc<AtomicBool>,
     _place: Option<WorkSlot>,
 }
 
@@ -359,7 +373,11 @@ impl Pieces for FromPeer {
                         return Ok(Some(piece.bytes));
                     }
                     Ok(None) => {}
-                    Err(fault) => return Err(self.fetch.failed(self.link.peer(), &fault)),
+                    Err(fault) => {
+                        let (error, is_new) = self.fetch.failed(&self.link, &self.request, &fault);
+                        self.has_new_suspect.fetch_or(is_new, Ordering::Relaxed);
+                        return Err(error);
+                    }
                 }
                 self.request.offset += self.request.length;
                 if self.request.offset >= size {

@@ -102,6 +102,11 @@ pub trait ContentSource: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Whether opening it again would ask somebody else than the one who just failed.
+    fn has_another_source(&self) -> bool {
+        false
+    }
+
     /// What came of it did not have the digest: whoever gave it is to be believed less.
     fn misled(&self, wanted: &WantedContent);
 }

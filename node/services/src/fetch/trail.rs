@@ -87,8 +87,8 @@ pub enum SourceReply {
     NotAsked,
     /// It is known to be away.
     Away,
-    /// It sent invalid data recently.
-    Shunned,
+    /// It sent invalid data recently, and its turn has not come.
+    Suspected,
     /// It was asked, and has not answered.
     Pending,
     /// It does not have the content.
@@ -240,7 +240,7 @@ impl TransferRecord {
             SourceReply::NotAsked if self.sender.is_some() => "not asked: an earlier source answered",
             SourceReply::NotAsked => "not asked",
             SourceReply::Away => "not asked: it is away",
-            SourceReply::Shunned => "not asked: it sent invalid data recently",
+            SourceReply::Suspected => "not asked: it sent invalid data recently, and is asked last",
             SourceReply::Pending if self.sender.is_some() => "asked, but another source answered first",
             SourceReply::Pending if self.end.is_some() => "did not answer in time",
             SourceReply::Pending => "asked, no answer yet",

@@ -102,6 +102,13 @@ impl BlobSource for SiteBlobs {
         })
     }
 
+    fn is_damaged<'a>(&'a self, digest: &'a Digest) -> PortFuture<'a, bool> {
+        Box::pin(async move {
+            let row = self.store.meta().held(digest).await.map_err(io::Error::other)?;
+            Ok(row.is_some_and(|row| row.quarantined.is_some()))
+        })
+    }
+
     fn read<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes> {
         Box::pin(async move { self.part(self.store.open(digest).map_err(io::Error::other)?, offset, limit).await })
     }

@@ -19,6 +19,7 @@ pub mod accounts;
 pub mod blobs;
 pub mod ca;
 pub mod certificates;
+pub mod damage;
 pub mod door;
 pub mod enrolment;
 pub mod forward;

@@ -11,6 +11,7 @@ use protocol::record::ScopeId;
 use protocol::{Digest, presence};
 
 use super::accounts::{self, Accounts};
+use super::damage::{self, DamageChecks};
 use super::forward::{self, Administration};
 use super::home::{self, Home};
 use super::keep::{self, CopyKeeper};
@@ -44,6 +45,8 @@ pub struct SiteServices {
     pub site: Arc<Site>,
     /// How it is doing.
     pub condition: Condition,
+    /// Checks the blobs of which peers received a bad piece.
+    pub damage: Arc<DamageChecks>,
 }
 
 /// What a node does for peers that takes more than its site: `app` puts it together.
@@ -107,6 +110,7 @@ impl Services for SiteServices {
             match (&*exchange.head, terms) {
                 (mesh::renew::HEAD, _) => self.site.renew_peer(peer, exchange).await.map_err(Error::other),
                 (ping::HEAD, PeerTerms::Full) => ping::answer(exchange).await.map_err(Error::other),
+                (damage::HEAD, PeerTerms::Full) => self.damage.serve(peer, exchange).await,
                 (links::HEAD, PeerTerms::Full) => self.site.tell_links(exchange).await.map_err(Error::other),
                 (certify::HEAD, PeerTerms::Full) => self.site.certify_peer(peer, exchange).await.map_err(Error::other),
                 (time::HEAD, PeerTerms::Full) => self.site.tell_the_time(exchange).await.map_err(Error::other),

@@ -8,6 +8,7 @@
 
 mod absence;
 mod arrivals;
+mod catch_up;
 pub mod certify;
 pub mod conflicts;
 mod delete_right;
@@ -173,6 +174,7 @@ pub struct Site {
     tries: Mutex<Tries>,
     /// Whether it is about to leave.
     leaves: AtomicBool,
+    catching_up: AtomicBool,
     /// What other sites reported about their links.
     link_reports: links::LinkReports,
     /// The last count of open conflicts.
@@ -211,6 +213,7 @@ impl Site {
             look: Notify::new(),
             tries: Mutex::default(),
             leaves: AtomicBool::default(),
+            catching_up: AtomicBool::default(),
             link_reports: links::LinkReports::default(),
             conflict_count: tokio::sync::Mutex::default(),
         })

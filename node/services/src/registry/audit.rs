@@ -156,6 +156,22 @@ impl Registry {
         self.audit_sink().note_repeated(AuditDraft { act: self.act(&self.puller(permit), request), told });
     }
 
+    /// Records that a tag was answered with an earlier version. Runtimes ask by `HEAD`, which is no pull, so this has its
+    /// own type of entry. Repeats are counted.
+    pub(super) fn audit_fallback(
+        &self,
+        permit: &Permit<PullRight>,
+        tag: &Tag,
+        (served, newest): (Digest, Digest),
+        request: &Arc<str>,
+    ) {
+        let repository = permit.repository();
+        let told = AuditEvent::done(Operation::Pull, AuditResource::Tag, format!("{repository}:{tag}"));
+        let after = Some(json!({ "fallback": served, "newest": newest }));
+        let told = AuditEvent { after, ..self.told_in(repository, told) };
+        self.audit_sink().note_repeated(AuditDraft { act: self.act(&self.puller(permit), request), told });
+    }
+
     /// Notes that someone ended the wait of a held tag.
     pub(super) fn note_dropped_hold(
         &self,

@@ -43,6 +43,19 @@ pub enum BlobError {
     Fault(#[from] InternalFault),
 }
 
+impl BlobError {
+    /// Whether the blob should be there, and can't be served now.
+    const fn is_unavailable(&self) -> bool {
+        matches!(
+            self,
+            Self::Damaged
+                | Self::SiteAway(_)
+                | Self::Fetch(_)
+                | Self::Mirror(MirrorError::Broken(_) | MirrorError::Upstream(_))
+        )
+    }
+}
+
 /// A blob, checked to be part of the repository.
 #[derive(Clone, Debug)]
 pub struct Blob {
@@ -76,10 +89,10 @@ impl Registry {
 
     pub(super) async fn blob_by_name(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.check_patterns(permit.repository(), digest).await?;
-        match self.blob_here(permit.repository(), digest).await {
-            Err(BlobError::Unknown | BlobError::Damaged) => {}
+        let why = match self.blob_here(permit.repository(), digest).await {
+            Err(why @ (BlobError::Unknown | BlobError::Damaged)) => why,
             found => return found,
-        }
+        };
         if let Some(blob) = self.mirrored_size(permit.repository(), digest) {
             return Ok(blob);
         }
@@ -90,7 +103,7 @@ impl Registry {
         {
             size = self.mirror.size_there(&place, digest).await?;
         }
-        Ok(Blob { digest: *digest, size: size.ok_or(BlobError::Unknown)? })
+        Ok(Blob { digest: *digest, size: size.ok_or(why)? })
     }
 
     /// Refuses a cached blob of a repository that its project's patterns exclude.
@@ -116,7 +129,12 @@ impl Registry {
     /// [`BlobError`].
     pub async fn read_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
         self.admit_blob(permit, digest).await?;
-        self.read_blob_in(permit, self.proxied_for(permit), digest).await
+        self.watch_blob(permit, digest);
+        let found = self.read_blob_in(permit, self.proxied_for(permit), digest).await;
+        if found.as_ref().is_err_and(BlobError::is_unavailable) {
+            self.recheck_images();
+        }
+        found
     }
 
     /// The same before any gate. `place`: what the permit's repository stands for.
@@ -149,6 +167,7 @@ impl Registry {
             Err(why @ FetchError::Unreachable(_)) if Box::pin(self.fetch.misses_a_site(permit.repository())).await => {
                 Err(BlobError::SiteAway(why))
             }
+            Err(FetchError::Absent) if matches!(why, BlobError::Damaged) => Err(why),
             coming => Ok(ReadableBlob::Coming(coming?)),
         }
     }
@@ -163,7 +182,8 @@ impl Registry {
         self.check_patterns(permit.repository(), digest).await?;
         Box::pin(self.fetch.try_small_blob(permit.repository(), digest, SMALL_BLOB)).await;
         let row = self.store.hold(permit.repository(), digest).await.map_err(InternalFault::from)?;
-        Self::usable(digest, row)
+        // A client that hears 404 uploads the blob again, which replaces a damaged copy.
+        Self::usable(digest, row.filter(|row| row.quarantined.is_none()))
     }
 
     pub(super) async fn open_blob_of(
@@ -188,7 +208,7 @@ impl Registry {
         Err(BlobError::Unknown)
     }
 
-    /// From now on the blob counts as absent, so that HEAD says what GET says and a client brings the bytes again. A
+    /// From now on the blob counts as damaged, so that HEAD says what GET says and a pusher brings the bytes again. A
     /// reader who hangs up does not stop it half-way. A store that takes no writes can't note it: the answer is the same.
     async fn take_out(&self, digest: &Digest) -> Result<bool, BlobError> {
         let (store, digest) = (std::sync::Arc::clone(&self.store), *digest);

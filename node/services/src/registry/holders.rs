@@ -1,6 +1,6 @@
 //! Which sites hold an image whole: asked of each. No state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use protocol::{Digest, Reference, RepositoryName};
 use tokio::sync::mpsc;
 use wire::images::{ImageHolder, ImageHolders};
 
+use super::placement::{ANY_PLATFORM, PlacementView, PlatformParts};
 use super::shelf::proven;
 use super::{InternalFault, Registry, ShelfError};
 use crate::mesh::some;
@@ -26,8 +27,9 @@ pub(super) const ANSWER: Duration = Duration::from_secs(8);
 #[derive(Clone, Debug)]
 pub struct ReadableImage {
     scope: ScopeId,
+    name: RepositoryName,
     digest: Digest,
-    parts: Arc<[Digest]>,
+    parts: Arc<PlatformParts>,
     /// For each part, whether this site has it.
     here: Arc<[bool]>,
     /// Why this site may not have it, if so.
@@ -35,11 +37,15 @@ pub struct ReadableImage {
 }
 
 /// What a site says of the parts of an image: how many there are, how many it has, and whether the manifest is among them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Parts {
     all: usize,
     had: usize,
     manifest: bool,
+    /// The platforms of which it has every part.
+    platforms: BTreeSet<String>,
+    /// Whether it has every part, or all platforms to which its policies limit the repository.
+    is_whole: bool,
 }
 
 /// What a site lacks of an image.
@@ -51,16 +57,30 @@ pub(super) enum Lack {
 }
 
 impl Parts {
-    pub(super) fn of(parts: &[Digest], had: &[bool], image: &Digest) -> Self {
-        let manifest = parts.iter().zip(had).any(|(part, had)| part == image && *had);
-        Self { all: parts.len(), had: had.iter().filter(|had| **had).count(), manifest }
+    /// `had` answers for `parts.all`. `wanted` are the platforms of the site's policies; none means all.
+    pub(super) fn of(parts: &PlatformParts, had: &[bool], image: &Digest, wanted: &BTreeSet<String>) -> Self {
+        let held: BTreeSet<_> = parts.all.iter().zip(had).filter_map(|(part, had)| had.then_some(part)).collect();
+        let mut platforms = parts.whole_platforms(|part| held.contains(part));
+        let (all, had) = (parts.all.len(), held.len());
+        let is_whole =
+            if wanted.is_empty() || !parts.has_platforms() { had == all } else { wanted.is_subset(&platforms) };
+        platforms.remove(ANY_PLATFORM);
+        Self { all, had, manifest: held.contains(image), platforms, is_whole }
     }
 
     /// How much of the image is lacking, and when it will be fetched; `None` if it is whole.
     pub(super) fn lack(self) -> Option<(Lack, String)> {
-        let Self { all, had, manifest } = self;
-        if had == all {
+        let Self { all, had, manifest, platforms, is_whole } = self;
+        let platforms = some(platforms.iter().map(String::as_str));
+        if is_whole {
             None
+        } else if had == all {
+            Some((Lack::SomeParts, "the index has no image for a platform of the site's policies".into()))
+        } else if !platforms.is_empty() {
+            Some((
+                Lack::SomeParts,
+                format!("complete for {platforms}; other platforms are fetched at their first pull"),
+            ))
         } else if !manifest {
             Some((Lack::Manifest, "the manifest and the layers are fetched at the first pull".into()))
         } else if had == 1 {
@@ -92,13 +112,13 @@ impl Registry {
             proof?;
             let found = this.store.meta().artifact(&name, &reference).await.map_err(InternalFault::from)?;
             let digest = found.ok_or(ShelfError::UnknownArtifact)?.digest;
-            let parts: Arc<[Digest]> = this.parts_of(&name, digest).await?.into_iter().collect();
-            let here = this.mesh.has(&scope, &parts).await.map_err(InternalFault::from)?.into();
+            let parts = Arc::new(this.platform_parts(&name, digest).await?);
+            let here = this.mesh.has(&scope, &parts.all).await.map_err(InternalFault::from)?.into();
             // The name may have gone to another project while this waited for its turn.
             let is_same = this.store.meta().scope(&name.project()).await.map_err(InternalFault::from)? == Some(scope);
             let forbidden = this.check_region(&name).err().map(|refusal| refusal.to_string());
             is_same
-                .then_some(ReadableImage { scope, digest, parts, here, forbidden })
+                .then_some(ReadableImage { scope, name, digest, parts, here, forbidden })
                 .ok_or(ShelfError::UnknownArtifact)
         }
     }
@@ -125,11 +145,8 @@ impl Registry {
         if let Some(refusal) = &image.forbidden {
             return Ok(format!("the pull is refused: {refusal}"));
         }
-        let parts = &image.parts;
+        let parts = &image.parts.all;
         let missing = image.here.iter().filter(|had| !**had).count();
-        if missing == 0 {
-            return Ok("the complete image is here: no other site is asked".into());
-        }
         let Some(turn) = turn else {
             return Ok(format!(
                 "this site lacks {missing} of the image's {} parts: other sites are asked",
@@ -154,8 +171,11 @@ impl Registry {
     /// [`ShelfError`].
     pub async fn holders(&self, image: &ReadableImage, turn: WorkSlot) -> Result<ImageHolders, ShelfError> {
         let turn = Arc::new(turn);
-        let ReadableImage { scope, digest, parts, here, forbidden } = image.clone();
-        let mut sites = vec![holder(self.mesh.name(), Some(Parts::of(&parts, &here, &digest)), None)];
+        let ReadableImage { scope, name, digest, parts, here, forbidden } = image.clone();
+        let view = self.placement_view().await;
+        let judged =
+            |site: &NodeKey, had: &[bool]| Parts::of(&parts, had, &digest, &self.policy_platforms(&view, site, &name));
+        let mut sites = vec![holder(self.mesh.name(), Some(judged(view.me(), &here)), None)];
         let roster = self.mesh.records().present();
         let peers = self.mesh.neighbours(|node| roster.may_hold(node, &scope)).await;
         let picture = match self.mesh.member() {
@@ -174,7 +194,7 @@ impl Registry {
                 let (late, turn) = (self.clock.sleep(ANSWER), Arc::clone(&turn));
                 self.scope.spawn("who holds an image", async move {
                     let has = tokio::select! {
-                        has = what_of(&member, peer, scope, &parts, &digest) => has,
+                        has = has_parts(&member, peer, scope, &parts.all) => has,
                         () = late => None,
                     };
                     drop(turn);
@@ -184,6 +204,7 @@ impl Registry {
         }
         drop(answers);
         while let Some((peer, has)) = answered.recv().await {
+            let has = has.map(|had| judged(&peer, &had));
             sites.push(holder(self.mesh.name_of(&peer), has, seen.get(&peer).copied()));
         }
         if let Some(refusal) = forbidden {
@@ -198,6 +219,17 @@ impl Registry {
         let (complete, silent) = (named(&|state| state == "whole"), named(&|state| state == "away"));
         let incomplete = named(&|state| matches!(state, "partly" | "lacks"));
         Ok(ImageHolders { digest: Some(digest), complete, incomplete, silent, sites })
+    }
+
+    /// The platforms to which a site's policies limit a repository; none means all.
+    pub(super) fn policy_platforms(
+        &self,
+        view: &PlacementView,
+        site: &NodeKey,
+        name: &RepositoryName,
+    ) -> BTreeSet<String> {
+        let project = self.directory.read(|book| book.project(&name.project()).cloned());
+        project.map(|project| view.platforms_at(site, &project, name.path())).unwrap_or_default()
     }
 
     /// How many of an image's manifests and blobs this site does not store.
@@ -227,17 +259,6 @@ fn holder(site: String, has: Option<Parts>, seen: Option<u64>) -> ImageHolder {
     }
 }
 
-/// What a site has of it; `None` when it does not say.
-async fn what_of(
-    member: &MeshMember,
-    peer: NodeKey,
-    scope: ScopeId,
-    parts: &[Digest],
-    image: &Digest,
-) -> Option<Parts> {
-    Some(Parts::of(parts, &has_parts(member, peer, scope, parts).await?, image))
-}
-
 /// For each part, whether a site has it; `None` when it does not say.
 pub(super) async fn has_parts(
     member: &MeshMember,
@@ -260,13 +281,14 @@ mod tests {
     #[test]
     fn what_a_site_lacks_has_a_reason() {
         let parts = [Digest::sha256(b"manifest"), Digest::sha256(b"config"), Digest::sha256(b"layer")];
+        let (image, all) = (PlatformParts::without_index(parts.to_vec()), BTreeSet::new());
         for (had, state, reason) in [
             ([true, true, true], "whole", None),
             ([true, true, false], "partly", Some("2 of 3 parts")),
             ([true, false, false], "lacks", Some("first pull")),
             ([false, true, true], "lacks", Some("manifest")),
         ] {
-            let told = holder("shop".into(), Some(Parts::of(&parts, &had, &parts[0])), Some(9));
+            let told = holder("shop".into(), Some(Parts::of(&image, &had, &parts[0], &all)), Some(9));
             assert_eq!((told.state.as_str(), told.seen), (state, None));
             assert_eq!(told.reason.is_some(), reason.is_some(), "{told:?}");
             assert!(

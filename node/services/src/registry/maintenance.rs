@@ -146,6 +146,8 @@ impl Upkeep {
             scanning: wire::scanning::ScanningStatus::default(),
             replication: self.replication.borrow().clone(),
             silent_proxy: None,
+            catching_up: false,
+            outage: Default::default(),
         })
     }
 }
@@ -164,7 +166,8 @@ impl Registry {
         let out_of_mesh = self.mesh.kept_out().or(taken_out);
         let (scanning, unscanned) = Box::pin(self.scanning_status()).await;
         let (held, deleted_unseen) = (self.store.on_hold().await?, self.deleted_unseen().await?);
-        let status = Status { held, deleted_unseen, ..self.upkeep.status().await? };
+        let (catching_up, outage) = (self.mesh.is_catching_up(), self.outage_status());
+        let status = Status { held, deleted_unseen, catching_up, outage, ..self.upkeep.status().await? };
         Ok(Status { out_of_mesh, other_sites, contested_ids, made_twice, unscanned, scanning, ..status })
     }
 

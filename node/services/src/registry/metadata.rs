@@ -24,6 +24,10 @@ pub const TAG_HOME: &str = "tag_home";
 pub const RETENTION_SCHEDULE: &str = "retention_schedule";
 /// The sites whose silence does not stop retention.
 pub const RETENTION_WITHOUT_SITES: &str = "retention_without_sites";
+/// Whether a site serves a tag's last whole version while the newest can't be fetched. On unless `false`.
+pub const TAG_FALLBACK: &str = "tag_fallback";
+/// Whether a site fetches the layers that a client's pull left out. On unless `false`.
+pub const COMPLETE_PULLS: &str = "complete_pulls";
 /// Where the vulnerabilities that are not counted are kept, as JSON. Has a way of its own and is none of the names.
 pub const ALLOWLIST: &str = "cve_allowlist";
 /// Where the id of the project's scanner is kept. It is none of the names either.
@@ -47,7 +51,9 @@ enum Holds {
     Schedule,
 }
 
-const NAMES: [(&str, Holds); 25] = [
+const NAMES: [(&str, Holds); 27] = [
+    (TAG_FALLBACK, Holds::Flag),
+    (COMPLETE_PULLS, Holds::Flag),
     (RETENTION_SCHEDULE, Holds::Schedule),
     (RETENTION_WITHOUT_SITES, Holds::Sites),
     (PUBLIC, Holds::Flag),
@@ -281,8 +287,10 @@ mod tests {
         ("proxy_cache_bytes", "1GiB"),
     ];
 
-    /// Read by retention, gates and scanning, whose tests switch them on.
-    const TESTED_ELSEWHERE: [&str; 10] = [
+    /// Read by pulls, retention, gates and scanning, whose tests switch them.
+    const TESTED_ELSEWHERE: [&str; 12] = [
+        TAG_FALLBACK,
+        COMPLETE_PULLS,
         RETENTION_SCHEDULE,
         RETENTION_WITHOUT_SITES,
         "enable_content_trust",

@@ -43,6 +43,7 @@ pub mod migration;
 pub mod mirror;
 pub mod oidc;
 mod on_hold;
+mod outage;
 pub mod outside;
 pub mod overview;
 mod people;
@@ -109,6 +110,7 @@ pub use jobs::GcOptions;
 pub use maintenance::Upkeep;
 pub use manifests::{ManifestError, ManifestPush, PushedManifest};
 pub use members::{MemberSelector, ProjectMembership};
+pub use outage::LocalImage;
 pub use people::{NewPassword, NewPerson, PeopleError, RequestOrigin};
 pub use projects::{NewProject, ProjectDetails};
 pub use proxied::{MirrorProject, WhyPull};
@@ -202,6 +204,7 @@ pub struct Registry {
     pull_reports: Arc<tokio::sync::Semaphore>,
     /// Held from counting a person's saved searches until the new one is stored.
     saving_search: Arc<tokio::sync::Mutex<()>>,
+    outage: Arc<outage::OutageState>,
     pruning: Arc<prune::PruneState>,
     bringing: Arc<bringing::BringingState>,
     adapters: Arc<scanning::adapter::AdapterState>,
@@ -255,6 +258,7 @@ impl Registry {
             pulls: Arc::default(),
             pull_reports: Arc::new(tokio::sync::Semaphore::new(1)),
             saving_search: Arc::default(),
+            outage: Arc::default(),
             pruning: Arc::default(),
             security: Arc::default(),
             outside: Arc::default(),

@@ -1,12 +1,15 @@
 //! Reads as clients ask for them: what was pushed here, and where the project stands for other registries, what they have.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Arc;
 
 use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag};
 
 use super::blobs::{Blob, BlobError, ReadableBlob};
 use super::manifests::ManifestError;
 use super::mirror::{MirrorError, Piece, Plan, Prefetched, ProxiedRepository, Served};
+use super::outage::TagAnswer;
 use super::{InternalFault, Listing, Page, Referrer, Registry, ShelfError, TagError};
 use crate::directory::{ProjectEntry, ProxySettings};
 use crate::fetch::FetchError;
@@ -55,35 +58,54 @@ impl Registry {
         })
     }
 
-    /// The manifest a reference names. `head`: no more is wanted than what it is.
-    ///
-    /// # Errors
-    /// [`ManifestError`].
-    pub async fn read_manifest(
+    /// The manifest that a digest names, for the node's own work.
+    pub(super) async fn read_manifest(
         &self,
         permit: &Permit<PullRight>,
         reference: &Reference,
-        head: bool,
     ) -> Result<Served, ManifestError> {
-        self.read_manifest_within(permit, reference, head, |_| Some(())).await?.ok_or(ManifestError::Unknown)
+        let mut served = self.read_manifest_in(permit, self.proxied_for(permit), reference, false).await?;
+        self.admit_manifest(permit, &mut served, |_| Some(())).await?;
+        Ok(served)
     }
 
-    /// The same within a budget of memory. A gate may wait with the manifest in memory, so `reserve` is asked for that many
-    /// bytes first. `None`: it refused.
+    /// The manifest that a client gets for a reference. `head`: it wants no more than the digest, type and size.
+    ///
+    /// A gate may wait with the manifest in memory, so `reserve` is asked for that many bytes first. `None`: it refused.
     ///
     /// # Errors
     /// [`ManifestError`].
-    pub async fn read_manifest_within<Share>(
+    pub async fn pull_manifest<Share>(
         &self,
         permit: &Permit<PullRight>,
-        reference: &Reference,
-        head: bool,
-        reserve: impl FnOnce(u64) -> Option<Share>,
+        (reference, head): (&Reference, bool),
+        request: &Arc<str>,
+        reserve: impl Fn(u64) -> Option<Share>,
     ) -> Result<Option<Served>, ManifestError> {
         let place = self.proxied_for(permit);
-        let head = head && (place.is_none() || !self.is_gated(permit));
-        let mut served = self.read_manifest_in(permit, place, reference, head).await?;
-        Ok(self.admit_manifest(permit, &mut served, reserve).await?.then_some(served))
+        let may_lack_parts = place.is_some() || self.mesh.member().is_some();
+        let needs_no_bytes = head && (place.is_none() || !self.is_gated(permit));
+        let mut served = {
+            let newest = pin!(self.read_manifest_in(permit, place, reference, needs_no_bytes));
+            match reference {
+                Reference::Digest(_) => newest.await?,
+                Reference::Tag(tag) => match self.answer_tag((permit, tag, request), newest, &reserve).await? {
+                    TagAnswer::Newest(served) => served,
+                    TagAnswer::Earlier(served) => return Ok(Some(served)),
+                },
+            }
+        };
+        if !self.admit_manifest(permit, &mut served, &reserve).await? {
+            return Ok(None);
+        }
+        if !head
+            && may_lack_parts
+            && !served.is_index()
+            && let Some(watch) = self.watch_manifest(permit, served.digest())
+        {
+            watch.await;
+        }
+        Ok(Some(served))
     }
 
     /// The same before any gate. `place`: what the permit's repository stands for.

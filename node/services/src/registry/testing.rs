@@ -32,6 +32,8 @@ pub fn healthy() -> Status {
         scanning: wire::scanning::ScanningStatus::default(),
         replication: Vec::new(),
         silent_proxy: None,
+        catching_up: false,
+        outage: Default::default(),
     }
 }
 

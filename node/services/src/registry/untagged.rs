@@ -5,7 +5,7 @@
 //! waits for that as long as a blob does.
 //!
 //! In a mesh such a delete loses to a tag that another site set meanwhile. So signatures and other attachments of the
-//! deleted image stay for the period of a hold.
+//! deleted image stay for the period of a hold. An image that a site still serves in place of its tag's newest version stays.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -88,7 +88,7 @@ impl Registry {
         act: &Act,
         stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<u64, InternalFault> {
-        let (mut along, mut left, mut deleted) = (Along::new(), None, 0);
+        let (mut along, mut left, mut fallbacks, mut deleted) = (Along::new(), None, None, 0);
         let Some(placed) = Box::pin(self.untagged_placed(repository)).await else {
             tracing::warn!(%repository, "untagged manifests stay: the images that policies select can't be listed");
             return Ok(0);
@@ -115,6 +115,16 @@ impl Registry {
                     }
                     goes = goes && !placed.contains(digest) && !self.is_awaited(repository, digest);
                     goes = goes && !self.waits_for_subject(repository, digest, late).await?;
+                    if goes && fallbacks.is_none() {
+                        match Box::pin(self.fallbacks_at_sites(repository)).await {
+                            Ok(found) => fallbacks = Some(found),
+                            Err(error) => {
+                                tracing::warn!(%repository, %error, "untagged manifests stay: sites may still serve them");
+                                return Ok(deleted);
+                            }
+                        }
+                    }
+                    goes = goes && !fallbacks.as_ref().is_some_and(|found| found.contains(digest));
                     if goes && (dry_run || self.delete_one(repository, (digest, *pushed), &mut along, act).await?) {
                         deleted += 1;
                     }

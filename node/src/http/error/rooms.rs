@@ -240,8 +240,7 @@ impl From<BlobError> for Error {
     fn from(error: BlobError) -> Self {
         match error {
             BlobError::Unknown => Self::absent("BLOB_UNKNOWN", error.to_string()),
-            // To a puller a damaged blob is an absent one: there is nothing to give.
-            BlobError::Damaged => Self::absent("BLOB_UNKNOWN", error.to_string()),
+            BlobError::Damaged => Self::unavailable(60, error.to_string()),
             BlobError::Pinned { by } => Self::new(
                 StatusCode::METHOD_NOT_ALLOWED,
                 "UNSUPPORTED",
@@ -477,7 +476,7 @@ mod tests {
         let d = Digest::sha256(b"");
         let table: [(Error, u16, &str); 24] = [
             (BlobError::Unknown.into(), 404, "BLOB_UNKNOWN"),
-            (BlobError::Damaged.into(), 404, "BLOB_UNKNOWN"),
+            (BlobError::Damaged.into(), 503, "UNAVAILABLE"),
             (BlobError::Pinned { by: d }.into(), 405, "UNSUPPORTED"),
             (ManifestError::Unknown.into(), 404, "MANIFEST_UNKNOWN"),
             (ManifestError::Missing { blobs: vec![d], children: vec![] }.into(), 404, "MANIFEST_BLOB_UNKNOWN"),

@@ -35,7 +35,8 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Referenc
         // One copy is held for the answer, and one waits to be parsed.
         _ => call.app.unread.take(surveys::party(call), 2 * bytes).map(Some),
     };
-    let served = call.registry().read_manifest_within(&permit, reference, call.is_head(), reserve).await.transpose();
+    let served =
+        call.registry().pull_manifest(&permit, (reference, call.is_head()), &call.id, reserve).await.transpose();
     let served = served.ok_or_else(|| Error::too_many(1, "too many large manifests wait for the gates: try again"))?;
     if let Err(ManifestError::Refused(why)) = &served {
         if !call.shown && logs_in_only_when_asked(call) {
@@ -59,7 +60,9 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Referenc
         MirroredManifest::Described { digest, media_type, size } => return Ok(described(&digest, &media_type, size)),
     };
     if is_known(call, &manifest.digest) {
-        return Ok(not_modified(&manifest.digest, CACHE));
+        let mut response = not_modified(&manifest.digest, CACHE);
+        response.headers_mut().extend(warnings.into_iter().flatten().map(|warning| (WARNING, warning)));
+        return Ok(response);
     }
     if !call.is_head() {
         call.registry().count_pull(&permit, reference, &manifest.digest);

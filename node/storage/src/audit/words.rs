@@ -199,7 +199,7 @@ pub struct EventType {
 }
 
 /// The types an operator may switch off or purge: Harbor's, then those of things Harbor logs under none of them.
-const TYPES: [(Operation, AuditResource); 46] = [
+const TYPES: [(Operation, AuditResource); 47] = [
     (Operation::Create, AuditResource::Artifact),
     (Operation::Delete, AuditResource::Artifact),
     (Operation::Pull, AuditResource::Artifact),
@@ -246,6 +246,7 @@ const TYPES: [(Operation, AuditResource); 46] = [
     (Operation::Update, AuditResource::Registry),
     (Operation::Delete, AuditResource::Registry),
     (Operation::Create, AuditResource::Event),
+    (Operation::Pull, AuditResource::Tag),
 ];
 
 impl EventType {

@@ -336,6 +336,8 @@ pub struct TagVersion {
     pub at: Timestamp,
     /// The record.
     pub record: RecordId,
+    /// Whether the view rejects the record, for example because its author was revoked. Only a history sets it.
+    pub is_void: bool,
 }
 
 impl TagVersion {
@@ -348,7 +350,7 @@ impl TagVersion {
         let value = held.value.as_deref().map(|value| Value::read(body.kind, value));
         let Some(Ok(Value::Tagged(tagged))) = value else { return Err("the record is not about a tag") };
         let (actor, at) = (actor_name(&body.actor).into(), held.record.time().moment());
-        Ok(Self { digest: tagged.digest, actor, at, record: held.record.id() })
+        Ok(Self { digest: tagged.digest, actor, at, record: held.record.id(), is_void: false })
     }
 }
 

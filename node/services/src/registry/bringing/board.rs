@@ -98,7 +98,26 @@ pub(super) struct Claim {
     pub(super) leader: Option<NodeKey>,
     pub(super) waits_for_leader: bool,
     pub(super) is_retry: bool,
+    /// For an image that a client pulled, its platforms. It comes without accessories.
+    pub(super) pulled_for: Option<BTreeSet<String>>,
     serial: u64,
+}
+
+impl Claim {
+    /// An image that a client pulled, and that need not be on the board.
+    pub(super) fn of_pull(repository: RepositoryName, digest: Digest, platforms: BTreeSet<String>) -> Self {
+        let pulled_for = Some(platforms);
+        Self {
+            repository,
+            digest,
+            tag: None,
+            leader: None,
+            waits_for_leader: false,
+            is_retry: false,
+            pulled_for,
+            serial: 0,
+        }
+    }
 }
 
 /// How an attempt ended.
@@ -256,7 +275,7 @@ impl Board {
         work.running += 1;
         let waits_for_leader = now < *attempts.first.get_or_insert(now) + patience;
         let (tag, leader, is_retry, serial) = (tag.clone(), *leader, attempts.failures > 0, share.serial);
-        Some(Claim { repository, digest, tag, leader, waits_for_leader, is_retry, serial })
+        Some(Claim { repository, digest, tag, leader, waits_for_leader, is_retry, pulled_for: None, serial })
     }
 
     /// Notes how an attempt ended.

@@ -133,13 +133,16 @@ impl Registry {
     pub(super) async fn bring_image(&self, claim: &Claim, pace: &Arc<ImagePace>) -> Outcome {
         let (policy, mut error) = (pace.meter.policy(), None);
         for round in 0..ROUNDS {
-            let missing: Vec<ImagePart> =
-                match self.image_parts(&claim.repository, claim.digest, &policy.platforms).await {
-                    Ok(parts) => parts.missing().copied().collect(),
-                    Err(error) => return Outcome::Failed(State::Failing, error.to_string()),
-                };
+            let parts = match &claim.pulled_for {
+                Some(platforms) => self.pull_parts(&claim.repository, claim.digest, platforms).await,
+                None => self.image_parts(&claim.repository, claim.digest, &policy.platforms).await,
+            };
+            let (missing, warning): (Vec<ImagePart>, _) = match parts {
+                Ok(parts) => (parts.missing().copied().collect(), parts.platform_warning()),
+                Err(error) => return Outcome::Failed(State::Failing, error.to_string()),
+            };
             if missing.is_empty() {
-                return Outcome::Whole;
+                return warning.map_or(Outcome::Whole, |warning| Outcome::Failed(State::NoPlatform, warning));
             } else if self.bytes_to_go(missing.iter().map(|it| (it.digest, it.size))) > self.upkeep.parts.room.spare() {
                 return Outcome::DiskFull;
             } else if round == 0 && self.waits_for_region(claim, &missing, pace).await {

@@ -13,6 +13,7 @@ mod compare;
 mod follow;
 mod image;
 mod meter;
+mod pulled;
 mod run;
 mod sites;
 mod status;

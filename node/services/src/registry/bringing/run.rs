@@ -229,6 +229,9 @@ impl<'a> Run<'a> {
                     self.note(&claim, "Success", &format!("{bytes} bytes fetched"));
                 }
             }
+            Outcome::Failed(State::NoPlatform, warning) if !claim.is_retry => {
+                self.job.log(format!("{image}: warning: {warning}"));
+            }
             Outcome::Failed(_, error) if !claim.is_retry || bytes > 0 => {
                 self.job.log(format!("{image}: {error}"));
                 // The error may name other sites and policies, which members of the project are not told.

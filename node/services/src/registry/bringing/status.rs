@@ -66,6 +66,7 @@ impl Board {
             Some((state @ (State::Disabled | State::Unreadable), _)) => (state, None),
             _ if self.is_stale => (State::CatchingUp, None),
             _ if missing.is_empty() => (if unread.is_some() { State::Failing } else { State::Complete }, None),
+            _ if images().all(|image| image.attempts.obstacle == Some(State::NoPlatform)) => (State::NoPlatform, None),
             _ if !images().any(|image| work.is_due(image)) => (State::WaitingForSchedule, work.meter.next_start(at)),
             Some(barrier) => barrier,
             None => self.activity(work, images().filter(|image| work.is_due(image)), (now, at)),
@@ -128,7 +129,8 @@ fn trouble(work: &PolicyWork, figures: &PolicyAtSite, at: Timestamp) -> Option<R
         || figures.state == State::Failing && missing == 0
         || fails
         || is_prompt && figures.lag_seconds >= LAGGING;
-    is_trouble.then(|| ReplicationTrouble {
+    // No site can mend a missing platform, so only the policy's status warns of it.
+    (is_trouble && figures.state != State::NoPlatform).then(|| ReplicationTrouble {
         policy: policy.name.clone(),
         project: work.project.as_ref().map(ToString::to_string),
         state: figures.state,

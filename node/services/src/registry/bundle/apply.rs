@@ -67,6 +67,7 @@ impl Registry {
         // A bundle of which something was left out may be imported again.
         if problems.is_empty() {
             ledger.note_imported(mark);
+            self.mesh.end_catch_up().await?;
         }
         ledger.save(meta, &statement.exporter.key).await?;
         problems.extend(incomplete.iter().map(|name| {

@@ -120,7 +120,9 @@ impl Mirror {
         let begun = self.0.parts.fetch.blob(wanted, place.upstreams.iter().enumerate().map(source).collect()).await;
         let follower = begun.map_err(|error| failed(error, place))?;
         let size = follower.size();
-        self.0.numbers.uses.served(place, size);
+        if !place.is_look {
+            self.0.numbers.uses.served(place, size);
+        }
         self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, size, now));
         Ok(Piece::Coming(follower))
     }

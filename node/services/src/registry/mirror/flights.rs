@@ -14,7 +14,7 @@ type Running<K, V> = Mutex<BTreeMap<K, watch::Receiver<Option<V>>>>;
 
 /// Questions that are on. Cheap to clone.
 #[derive(Debug)]
-pub(super) struct Flights<K, V>(Arc<Running<K, V>>);
+pub(in crate::registry) struct Flights<K, V>(Arc<Running<K, V>>);
 
 impl<K, V> Clone for Flights<K, V> {
     fn clone(&self) -> Self {
@@ -38,7 +38,12 @@ where
     }
 
     /// Joins the question about `key`, or asks it. It goes on when nobody waits for it any more, until `scope` stops.
-    pub(super) async fn ask<F>(&self, scope: &TaskScope, key: K, question: impl FnOnce() -> F) -> Result<V, LostTask>
+    pub(in crate::registry) async fn ask<F>(
+        &self,
+        scope: &TaskScope,
+        key: K,
+        question: impl FnOnce() -> F,
+    ) -> Result<V, LostTask>
     where
         F: Future<Output = V> + Send + 'static,
     {

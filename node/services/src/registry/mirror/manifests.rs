@@ -54,6 +54,24 @@ pub struct Served {
     pub objection: Option<String>,
 }
 
+impl Served {
+    /// The digest of the manifest.
+    #[must_use]
+    pub const fn digest(&self) -> Digest {
+        match &self.found {
+            MirroredManifest::Here(StoredManifest { digest, .. }) | MirroredManifest::Described { digest, .. } => {
+                *digest
+            }
+        }
+    }
+
+    pub(in crate::registry) fn is_index(&self) -> bool {
+        let (MirroredManifest::Here(StoredManifest { media_type, .. })
+        | MirroredManifest::Described { media_type, .. }) = &self.found;
+        crate::registry::platforms::is_index(media_type.as_str())
+    }
+}
+
 impl From<StoredManifest> for Served {
     fn from(manifest: StoredManifest) -> Self {
         Self { found: MirroredManifest::Here(manifest), warning: None, objection: None }
@@ -207,7 +225,7 @@ impl Inner {
             async move {
                 let brought = Box::pin(mirror.question(&place, &reference, known)).await;
                 if let Err(why) = &brought {
-                    mirror.note_absent(place.key(&reference), why);
+                    mirror.note_absent(&place, &reference, why);
                 }
                 brought
             }
@@ -217,7 +235,7 @@ impl Inner {
 
     /// Asks one upstream after the other until one has it.
     async fn question(
-        &self,
+        self: &Arc<Self>,
         place: &ProxiedRepository,
         reference: &Reference,
         known: Option<Digest>,
@@ -273,7 +291,7 @@ impl Inner {
 
     /// What the first upstream that has it says of a manifest.
     pub(super) async fn described(
-        &self,
+        self: &Arc<Self>,
         place: &ProxiedRepository,
         reference: &Reference,
     ) -> Result<Served, MirrorError> {
@@ -310,12 +328,17 @@ impl Inner {
                 }
             }
         }
-        self.note_absent(key, &why);
+        self.note_absent(place, reference, &why);
         trail.ended(Err(why))
     }
 
     /// Puts a manifest into the cache. Without room it is served all the same.
-    async fn keep(&self, place: &ProxiedRepository, reference: &Reference, here: VerifiedManifest) -> Brought {
+    async fn keep(
+        self: &Arc<Self>,
+        place: &ProxiedRepository,
+        reference: &Reference,
+        here: VerifiedManifest,
+    ) -> Brought {
         let VerifiedManifest { bytes, digest, media_type, .. } = here;
         self.cache(place, &digest, &bytes, &media_type).await;
         if let Reference::Tag(tag) = reference {
@@ -362,10 +385,15 @@ impl Inner {
     }
 
     /// Notes what a tag names, now that an upstream said so.
-    async fn named(&self, place: &ProxiedRepository, tag: &Tag, digest: Digest) {
-        let before = self.last(place, tag).await.ok().flatten();
+    async fn named(self: &Arc<Self>, place: &ProxiedRepository, tag: &Tag, digest: Digest) {
+        let before = self.last(place, tag).await.ok().flatten().map(|before| before.digest);
+        let has_moved = self.note(|shelf, _| shelf.move_tag(place.whose(), tag, before, digest));
         self.checked(place, tag, digest);
-        if before.is_none_or(|before| before.digest != digest) {
+        // The record replaces the earlier version, so only the index knows that after a crash.
+        if has_moved {
+            self.write().await;
+        }
+        if before != Some(digest) {
             self.observe(place, tag, digest).await;
         }
     }

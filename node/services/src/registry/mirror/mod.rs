@@ -30,6 +30,7 @@ mod tags;
 mod tests;
 mod usage;
 mod verified;
+mod versions;
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -58,7 +59,6 @@ use storage::note::Note;
 use storage::store::StoreError;
 
 use self::clients::Clients;
-use self::flights::Flights;
 use self::given::Given;
 use self::shares::Shares;
 use self::shelf::{Crowded, Shelf, Whose};
@@ -67,6 +67,7 @@ use self::verified::Verified;
 pub use self::blobs::Piece;
 pub use self::clients::LocalUpstreamSettings;
 pub(super) use self::exposure::Exposure;
+pub(super) use self::flights::Flights;
 pub use self::manifests::{MirroredManifest, Served};
 pub use self::prefetch::Prefetched;
 pub(super) use self::shelf::Image;
@@ -267,6 +268,11 @@ pub(super) struct ProxiedRepository {
 }
 
 impl ProxiedRepository {
+    /// The same repository for requests that are no pull.
+    pub(super) fn for_look(self) -> Self {
+        Self { is_look: true, ..self }
+    }
+
     /// A tag or digest in it, as questions are kept by.
     fn key(&self, reference: &Reference) -> Key {
         (self.scope, self.repository.clone(), reference.to_string())
@@ -500,7 +506,10 @@ impl Inner {
         absent.get(key).filter(|(until, _)| *until > now).map(|(_, why)| why.clone())
     }
 
-    fn note_absent(&self, key: Key, why: &MirrorError) {
+    fn note_absent(&self, place: &ProxiedRepository, reference: &Reference, why: &MirrorError) {
+        if let (Reference::Tag(tag), MirrorError::Absent(_)) = (reference, why) {
+            self.note(|shelf, _| shelf.tag_deleted(place.whose(), tag));
+        }
         let is_lasting = match why {
             MirrorError::Absent(_) => true,
             MirrorError::Upstream(error) => matches!(error, UpstreamError::Denied { .. }),
@@ -518,6 +527,6 @@ impl Inner {
                 absent.clear();
             }
         }
-        absent.insert(key, (now + ABSENT, why.clone()));
+        absent.insert(place.key(reference), (now + ABSENT, why.clone()));
     }
 }

@@ -8,7 +8,7 @@ pub use wire::images::PrefetchReport as Prefetched;
 use super::blobs::{Piece, failed};
 use super::{Mirror, MirrorError, MirroredManifest, ProxiedRepository};
 use crate::jobs::JobHandle;
-use crate::registry::platforms::children_for;
+use crate::registry::platforms::select_children;
 use storage::meta::StoredManifest;
 use storage::store::StoreError;
 
@@ -45,10 +45,19 @@ impl Mirror {
             job.log(format!("manifest {digest}"));
             self.fetch_blobs(place, &manifest, &mut fetched, job).await?;
             let referrers = self.referrers(place, &digest).await.unwrap_or_default();
-            let platforms = place.proxied.platforms.clone();
-            let children =
-                self.0.parts.scope.run_blocking("choose platforms", move || children_for(&bytes, &platforms));
-            let more = children.await?.into_iter().chain(referrers.iter().map(|one| one.digest));
+            let platforms = BTreeSet::from_iter(place.proxied.platforms.iter().cloned());
+            let mut children: Vec<_> = manifest.children().iter().map(|child| child.digest).collect();
+            if manifest.kind().is_index() && !platforms.is_empty() {
+                let wanted = platforms.len();
+                let chosen =
+                    self.0.parts.scope.run_blocking("choose platforms", move || select_children(&bytes, &platforms));
+                let chosen = chosen.await?.unwrap_or_default();
+                if digest == first {
+                    fetched.missing_platforms = (wanted - chosen.matched.len()) as u64;
+                }
+                children = chosen.placed;
+            }
+            let more = children.into_iter().chain(referrers.iter().map(|one| one.digest));
             for next in more {
                 if seen.len() < MOST && seen.insert(next) {
                     waiting.push(next);
@@ -85,7 +94,12 @@ impl Mirror {
         Ok(())
     }
 
-    async fn fetch_blob(&self, place: &ProxiedRepository, digest: &Digest) -> Result<Prefetched, MirrorError> {
+    /// Fetches a blob to its end, unless it is cached.
+    pub(in crate::registry) async fn fetch_blob(
+        &self,
+        place: &ProxiedRepository,
+        digest: &Digest,
+    ) -> Result<Prefetched, MirrorError> {
         let row = self.0.parts.store.meta().blob(&place.repository, digest).await;
         let row = row.map_err(|error| MirrorError::from(StoreError::from(error)))?;
         let here = Prefetched { here: 1, ..Prefetched::default() };

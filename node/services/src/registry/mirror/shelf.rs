@@ -4,6 +4,7 @@
 //! An image is wanted as a whole: whoever pulls a manifest makes what it names as fresh as the manifest, though his client may
 //! have most of it already. So no image that is in use loses a layer.
 
+mod history;
 mod images;
 mod pairs;
 mod room;
@@ -15,6 +16,7 @@ use protocol::record::ScopeId;
 use protocol::{Digest, ProjectName, RepositoryName, Tag, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use history::{TagHistories, TagHistory};
 pub(in crate::registry) use images::Image;
 use pairs::Pairs;
 #[cfg(test)]
@@ -64,6 +66,9 @@ struct Rack {
     items: BTreeMap<Digest, Item>,
     /// What tags named last.
     tags: BTreeMap<(RepositoryName, Tag), Digest>,
+    /// Stored apart from the rest, where 0.3.0 does not look.
+    #[serde(skip)]
+    histories: TagHistories,
     /// The manifests that name something, with the length that each gives.
     #[serde(skip)]
     named_by: Pairs<Digest, Digest, u64>,
@@ -123,8 +128,12 @@ pub(super) struct Lapsing {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Shelf(BTreeMap<ScopeId, Rack>);
 
-/// The same as it is written: earlier versions wrote the first part alone, and names in place of scopes.
-type Written = (BTreeMap<ProjectName, Rack>, BTreeMap<ScopeId, Rack>);
+/// Reads the next section of the file. Files of earlier versions end sooner.
+fn section<T: serde::de::DeserializeOwned + Default>(bytes: &mut &[u8]) -> T {
+    let (section, rest) = postcard::take_from_bytes(bytes).unwrap_or_default();
+    *bytes = rest;
+    section
+}
 
 /// Where the tags of a repository begin: no tag sorts before "0".
 fn first_tag(repository: &RepositoryName) -> Option<(RepositoryName, Tag)> {
@@ -221,16 +230,7 @@ impl Rack {
     /// What these tags name, and all that belongs to it.
     fn pinned(&self, is_pinned: impl Fn(&RepositoryName, &Tag) -> bool) -> BTreeSet<Digest> {
         let tags = self.tags.iter().filter(|((repository, tag), _)| is_pinned(repository, tag));
-        let mut waiting: Vec<Digest> = tags.map(|(_, digest)| *digest).collect();
-        let mut pinned = BTreeSet::new();
-        while let Some(digest) = waiting.pop() {
-            if pinned.insert(digest)
-                && let Some(item) = self.items.get(&digest)
-            {
-                waiting.extend(item.parts.iter().map(|(part, _)| *part));
-            }
-        }
-        pinned
+        self.with_parts(tags.flat_map(|(name, digest)| self.earlier(name).iter().chain([digest])).copied().collect())
     }
 }
 
@@ -239,13 +239,15 @@ impl Shelf {
     /// wanted, and else the store lets go of it.
     /// `scope`: that of the project that has a name.
     pub(super) fn from_bytes(
-        bytes: &[u8],
+        mut bytes: &[u8],
         scope: impl Fn(&ProjectName) -> Option<ScopeId>,
         is_pinned: impl Fn(&ScopeId, &RepositoryName, &Tag) -> bool,
     ) -> Self {
-        let written: Result<Written, _> = postcard::from_bytes(bytes);
-        let (named, mut racks) =
-            written.unwrap_or_else(|_| (postcard::from_bytes(bytes).unwrap_or_default(), BTreeMap::new()));
+        let named: BTreeMap<ProjectName, Rack> = section(&mut bytes);
+        let mut racks: BTreeMap<ScopeId, Rack> = section(&mut bytes);
+        for (project, histories) in section::<Vec<(ScopeId, TagHistories)>>(&mut bytes) {
+            racks.entry(project).and_modify(|rack| rack.histories = histories);
+        }
         racks.extend(named.into_iter().filter_map(|(name, rack)| Some((scope(&name)?, rack))));
         let mut shelf = Self(racks);
         shelf.0.values_mut().for_each(Rack::count);
@@ -256,7 +258,8 @@ impl Shelf {
 
     pub(super) fn to_bytes(&self) -> Vec<u8> {
         let none: BTreeMap<ProjectName, Rack> = BTreeMap::new();
-        postcard::to_stdvec(&(none, &self.0)).unwrap_or_default()
+        let histories: Vec<_> = self.0.iter().map(|(project, rack)| (project, &rack.histories)).collect();
+        postcard::to_stdvec(&(none, &self.0, histories)).unwrap_or_default()
     }
 
     /// Somebody wanted this blob.
@@ -313,6 +316,9 @@ impl Shelf {
             return;
         }
         let rack = self.0.entry(project).or_default();
+        if rack.histories.get(&name) == Some(&TagHistory::Deleted) {
+            rack.histories.remove(&name);
+        }
         if let Some(before) = rack.tags.insert(name.clone(), digest) {
             rack.tagged.remove(before, name.clone());
         }
@@ -373,7 +379,8 @@ impl Shelf {
         let aim = most - most / AHEAD;
         let pinned = rack.pinned(is_pinned);
         let mut all: Vec<_> = rack.items.iter().filter(|(digest, _)| !pinned.contains(*digest)).collect();
-        all.sort_unstable_by_key(|(digest, item)| (item.worth(), **digest));
+        let score = rack.scores();
+        all.sort_by_cached_key(|(digest, item)| score(digest, item));
         let (mut left, mut victims) = (rack.bytes, Vec::new());
         for (digest, item) in all {
             if left <= aim {

@@ -31,7 +31,9 @@ pub struct Plan {
     pub known: Option<(Digest, Duration)>,
     /// Whether that is here.
     pub is_here: bool,
-    /// What follows, in words.
+    /// Whether the upstream is asked before the answer.
+    pub asks_first: bool,
+    /// What follows, in words, if the image is whole or not cached at all.
     pub then: &'static str,
 }
 
@@ -81,7 +83,7 @@ impl Mirror {
         let (inner, reference) = (&self.0, Reference::Tag(tag.clone()));
         let said = tokio::select! {
             said = inner.bring(place, &reference, Some(copy.digest)) => said,
-            () = inner.parts.clock.sleep(PATIENCE) => return Ok(inner.stale(copy, "does not answer in time", place)),
+            () = inner.parts.clock.sleep(PATIENCE) => return inner.stale(copy, "does not answer in time", place, tag),
         };
         inner.heard(place, tag, &said);
         let given = match said {
@@ -96,13 +98,13 @@ impl Mirror {
                 Ok(manifest.into())
             }
             Err(MirrorError::Absent(_)) if place.proxied.local_on_not_found => {
-                Ok(inner.stale(copy, "has no such tag any more", place))
+                inner.stale(copy, "has no such tag any more", place, tag)
             }
             Err(why @ (MirrorError::Absent(_) | MirrorError::NotTaken(_) | MirrorError::Pinned)) => Err(why),
-            Err(MirrorError::Upstream(error)) => Ok(inner.stale(copy, error.summary(), place)),
+            Err(MirrorError::Upstream(error)) => inner.stale(copy, error.summary(), place, tag),
             Err(MirrorError::Broken(error) | MirrorError::Here(error)) => {
                 tracing::info!(repository = %place.repository, %tag, error, "a tag could not be checked");
-                Ok(inner.stale(copy, "was not asked", place))
+                inner.stale(copy, "was not asked", place, tag)
             }
         }
     }
@@ -127,7 +129,8 @@ impl Mirror {
             freshness::Plan::Ask => "the image is not cached: it is fetched from the upstream and stored",
             freshness::Plan::Nothing => "the image is not cached, and this project serves only prefetched images",
         };
-        Ok(Plan { known: last.map(|last| (last.digest, known.age)), is_here: here.is_some(), then })
+        let asks_first = freshness::plan(place.proxied.freshness, known) == freshness::Plan::Ask;
+        Ok(Plan { known: last.map(|last| (last.digest, known.age)), is_here: here.is_some(), asks_first, then })
     }
 }
 
@@ -242,9 +245,19 @@ impl Inner {
         may
     }
 
-    fn stale(&self, copy: StoredManifest, why: &str, place: &ProxiedRepository) -> Served {
+    /// Serves a copy that the upstream did not confirm. An outage does not bring back a tag that the upstream has deleted.
+    fn stale(
+        &self,
+        copy: StoredManifest,
+        why: &str,
+        place: &ProxiedRepository,
+        tag: &Tag,
+    ) -> Result<Served, MirrorError> {
+        if !place.proxied.local_on_not_found && self.shelf().is_tag_deleted(place.whose(), tag) {
+            return Err(MirrorError::Absent(place.names()));
+        }
         self.numbers.stale.fetch_add(1, Ordering::Relaxed);
         let warning = format!("{} {why}: serving the last known version of the tag", place.names());
-        Served { warning: Some(warning), ..copy.into() }
+        Ok(Served { warning: Some(warning), ..copy.into() })
     }
 }

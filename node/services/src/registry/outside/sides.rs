@@ -204,7 +204,7 @@ impl Attempt<'_> {
     pub(super) async fn source_manifest(&self, digest: Digest) -> Result<StoredManifest, TransferError> {
         let (of, reference) = (self.of, Reference::Digest(digest));
         let found = if !of.run.rule.pulls {
-            match of.run.registry.read_manifest(&of.permit(&of.here), &reference, false).await?.found {
+            match of.run.registry.read_manifest(&of.permit(&of.here), &reference).await?.found {
                 MirroredManifest::Here(stored) => Some(stored),
                 MirroredManifest::Described { .. } => None,
             }

@@ -15,6 +15,13 @@ pub(super) fn problems(status: &NodeStatus, mesh: &MeshOverview, now: Timestamp)
     let used = rules::percent_used(status.disk.available, status.disk.total);
     let mut found: Vec<Problem> = status.faults().into_iter().filter_map(|one| fault(one, site)).collect();
     found.extend(disk(site, used, status.disk.refusing_uploads.as_deref()));
+    if status.outage.stale_tags > 0 {
+        let summary = format!("{site} serves earlier versions of tags, because it can't fetch the newest.");
+        let advice = "Check the uplink. The site fetches the newest versions when it is back.";
+        let tags =
+            [format!("stale tags: {}", crate::mesh::some(status.outage.stale.iter().map(|tag| tag.image.as_str())))];
+        found.push(Problem::new(Kind::StaleTags, Warning, summary, advice).because(tags).command("portolan status"));
+    }
     found.extend(clock(site, mesh.clock_behind));
     found.extend(mesh.https.as_ref().and_then(|https| certificate(https, now)));
     found.extend(rules::root_key(mesh).map(|finding| {
@@ -38,6 +45,11 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
             Problem::new(Kind::OutOfMesh, Error, format!("{site} is not taking part in its mesh."), advice)
                 .because([cause])
                 .command("portolan doctor")
+        }
+        NodeFault::CatchingUp => {
+            let advice = "It answers registry clients with 503 until it has reached another site. Check its uplink.";
+            Problem::new(Kind::OutOfMesh, Error, format!("{site} has not received its mesh's records yet."), advice)
+                .command("portolan mesh status")
         }
         NodeFault::DuplicateId(ids) => {
             let advice = "The site that owns the range of this ID resolves it. Check that this site is running.";

@@ -56,7 +56,7 @@ impl Registry {
             None => Vec::new(),
         };
         let out_of_sync = out_of_sync_since(&site, &mesh, now).filter(|_| !site.here);
-        let mut images = Vec::new();
+        let (view, mut images) = (self.placement_view().await, Vec::new());
         for (index, image) in newest.images.iter().enumerate() {
             let why = if !site.here && !site.is_member() {
                 Some((MissingState::NotForSite, "The site was removed from the mesh, or its grant has expired.".into()))
@@ -70,7 +70,7 @@ impl Registry {
                     "Residency keeps this repository from the site that asks, so the other site does not tell.";
                 Some((MissingState::Unknown, reason.into()))
             } else if let Some(held) = &held {
-                by_its_answer(image, held, out_of_sync)
+                by_its_answer(image, held, &self.policy_platforms(&view, &node, &image.repository), out_of_sync)
             } else if claimed.get(index) == Some(&true) || self.was_pushed_at(image, &site).await? {
                 None
             } else {
@@ -102,7 +102,7 @@ impl Registry {
         }
         let mut by_scope = BTreeMap::<ScopeId, BTreeSet<Digest>>::new();
         for image in images {
-            by_scope.entry(image.scope).or_default().extend(&image.parts);
+            by_scope.entry(image.scope).or_default().extend(&image.parts.all);
         }
         let (mut held, mut late) = (Held::new(), self.clock.sleep(ANSWER));
         for (scope, parts) in by_scope {
@@ -128,9 +128,14 @@ impl Registry {
 }
 
 /// Why a site that answered lacks an image; `None` if it has all of it.
-fn by_its_answer(image: &TaggedImage, held: &Held, out_of_sync: Option<Timestamp>) -> Option<Why> {
-    let had: Vec<bool> = image.parts.iter().map(|part| held.contains(&(image.scope, *part))).collect();
-    Some(match Parts::of(&image.parts, &had, &image.artifact.digest).lack()? {
+fn by_its_answer(
+    image: &TaggedImage,
+    held: &Held,
+    platforms: &BTreeSet<String>,
+    out_of_sync: Option<Timestamp>,
+) -> Option<Why> {
+    let had: Vec<bool> = image.parts.all.iter().map(|part| held.contains(&(image.scope, *part))).collect();
+    Some(match Parts::of(&image.parts, &had, &image.artifact.digest, platforms).lack()? {
         (Lack::Manifest, _) if out_of_sync.is_some_and(|since| since < image.tag.pushed) => {
             let reason = "The site was last in sync before this push, so it has probably not received it.";
             (MissingState::NotReceived, reason.into())

@@ -35,6 +35,8 @@ impl Registry {
             out_of_mesh: self.mesh.kept_out().or_else(|| taken_out(&mesh)),
             contested_ids: self.directory.read(DirectorySnapshot::contested).iter().map(ToString::to_string).collect(),
             made_twice: self.twins.waiting(),
+            catching_up: self.mesh.is_catching_up(),
+            outage: self.outage_status(),
             deleted_unseen: self.deleted_unseen().await?,
             ..self.upkeep.status().await?
         };

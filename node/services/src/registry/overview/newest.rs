@@ -4,10 +4,11 @@ use std::cmp::Reverse;
 
 use ground::workers::breathe;
 use protocol::record::ScopeId;
-use protocol::{Digest, RepositoryName, Timestamp};
+use protocol::{RepositoryName, Timestamp};
 use storage::meta::{ArtifactOrder, ArtifactView, FindRepositories, ListingRange, MetaError, RepositoryKey, TagView};
 
 use crate::policy::AdminPermit;
+use crate::registry::placement::PlatformParts;
 use crate::registry::{InternalFault, Registry, ShelfError};
 
 /// Most images; also the most repositories that are looked into, and the most artifacts of each.
@@ -34,7 +35,7 @@ pub(super) struct TaggedImage {
     pub(super) repository: RepositoryName,
     pub(super) artifact: ArtifactView,
     pub(super) tag: TagView,
-    pub(super) parts: Vec<Digest>,
+    pub(super) parts: PlatformParts,
 }
 
 impl Registry {
@@ -48,8 +49,8 @@ impl Registry {
             let NewestImages { images: found, mut more } = this.newest_tags().await.map_err(InternalFault::from)?;
             let (mut images, mut room) = (Vec::new(), MAX_PARTS);
             for image in found {
-                let parts = match this.parts_of(&image.repository, image.artifact.digest).await {
-                    Ok(parts) => Some(parts).filter(|parts| parts.len() <= room),
+                let parts = match this.platform_parts(&image.repository, image.artifact.digest).await {
+                    Ok(parts) => Some(parts).filter(|parts| parts.all.len() <= room),
                     Err(ShelfError::TooMany { .. }) => None,
                     Err(error) => return Err(error),
                 };
@@ -57,8 +58,8 @@ impl Registry {
                     more = true;
                     break;
                 };
-                room -= parts.len();
-                images.push(TaggedImage { parts: parts.into_iter().collect(), ..image });
+                room -= parts.all.len();
+                images.push(TaggedImage { parts, ..image });
             }
             images.sort_by_key(|image| Reverse(image.tag.pushed));
             Ok(NewestImages { images, more })
@@ -92,7 +93,7 @@ impl Registry {
                     repository: repository.clone(),
                     artifact,
                     tag,
-                    parts: Vec::new(),
+                    parts: PlatformParts::default(),
                 });
             }
             newest.images.sort_by_key(|image| Reverse(image.artifact.pushed));

@@ -32,6 +32,8 @@ pub(super) struct PartLedger {
     ids: HashMap<(ScopeId, Digest), PartId>,
     /// The images of which all platforms were counted, because their index is not here.
     pub(super) estimated: BTreeSet<Digest>,
+    /// The warnings about indexes that lack a requested platform, by the parts of such an image.
+    unmatched: HashMap<Vec<PartId>, String>,
 }
 
 impl PartLedger {
@@ -52,13 +54,32 @@ impl PartLedger {
                 image = all;
             }
         }
-        let number = |part: ImagePart| {
-            *self.ids.entry((scope, part.digest)).or_insert_with(|| {
-                self.parts.push((scope, part));
-                PartId::try_from(self.parts.len() - 1).unwrap_or(PartId::MAX)
-            })
-        };
-        Ok(image.parts.into_iter().map(number).collect())
+        let warning = image.platform_warning();
+        let mut ids: Vec<_> = image.parts.into_iter().map(|part| self.number(scope, part)).collect();
+        if let Some(warning) = warning {
+            // The index is repeated, so that this list differs from that of the platforms which exist.
+            ids.extend(ids.first().copied());
+            self.unmatched.insert(ids.clone(), warning);
+        }
+        Ok(ids)
+    }
+
+    /// The number of a part, which is added if it is new.
+    pub(super) fn number(&mut self, scope: ScopeId, part: ImagePart) -> PartId {
+        *self.ids.entry((scope, part.digest)).or_insert_with(|| {
+            self.parts.push((scope, part));
+            PartId::try_from(self.parts.len() - 1).unwrap_or(PartId::MAX)
+        })
+    }
+
+    /// Whether a site's answer includes a part.
+    pub(super) fn includes(&self, held: &HeldParts, scope: ScopeId, digest: &Digest) -> bool {
+        self.ids.get(&(scope, *digest)).is_some_and(|id| held.contains(id))
+    }
+
+    /// The warning about an image that was added for a platform which its index lacks.
+    pub(super) fn platform_warning(&self, image: &[PartId]) -> Option<&str> {
+        self.unmatched.get(image).map(String::as_str)
     }
 
     /// How many parts it has.
@@ -93,7 +114,9 @@ impl PartLedger {
             |id: &&PartId| self.part(**id).is_some_and(|part| !part.is_accessory) && self.is_large_blob(**id);
         match held {
             None => HeldState::Away,
-            Some(held) if image.iter().all(|id| held.contains(id)) => HeldState::Whole,
+            Some(held) if image.iter().all(|id| held.contains(id)) && self.platform_warning(image).is_none() => {
+                HeldState::Whole
+            }
             Some(held) if image.iter().filter(is_own_blob).any(|id| held.contains(id)) => HeldState::Partly,
             Some(_) => HeldState::Lacks,
         }

@@ -1,6 +1,7 @@
 //! Replication policies at this node: the inputs of [`protocol::placement`], and the answers that explain its result.
 //! The policies themselves are a governed kind.
 
+mod fallbacks;
 mod history;
 mod inventory;
 mod ledger;
@@ -13,6 +14,7 @@ mod why;
 
 pub use inventory::{CoveredRepositories, RepositoryInventory};
 pub use matrix::MatrixQuery;
+pub(super) use parts::{ANY_PLATFORM, MAX_PLATFORMS, PlatformParts};
 pub use parts::{ImagePart, ImageParts};
 pub use view::PlacementView;
 pub(super) use view::UnseenSites;

@@ -1,18 +1,30 @@
-//! The manifests and blobs that make an image whole. It reads stored manifests and records, and fetches nothing. No state.
+//! The manifests and blobs that make an image whole: the one definition, for pushed and for cached images. It reads stored
+//! manifests and records, and fetches nothing. No state.
+//!
+//! An image is whole for a platform when this site has its index, the child that a runtime of that platform chooses, and
+//! every blob of that child.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
 
-use crate::registry::platforms::children_to_place;
+use crate::registry::mirror::ProxiedRepository;
+use crate::registry::platforms::{listed_platforms, select_children};
 use crate::registry::{InternalFault, ManifestError, Page, Registry, ShelfError};
 use ground::workers::breathe;
+use storage::meta::StoredManifest;
 
 /// Most manifests of one image: the largest index, and three accessories for each of its children.
 const MAX_MANIFESTS: usize = 4100;
 
 /// Most manifests and blobs of one image: more than the largest single manifest names.
 const MAX_PARTS: usize = 32_768;
+
+/// Most platforms of one index that are told apart.
+pub(in crate::registry) const MAX_PLATFORMS: usize = 32;
+
+/// Stands for all platforms, where an image has no index or its index is not here.
+pub(in crate::registry) const ANY_PLATFORM: &str = "";
 
 /// A manifest or a blob of an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +48,8 @@ pub struct ImageParts {
     pub parts: Vec<ImagePart>,
     /// Manifests that a sparse index names and that nobody has pushed. No site can have them.
     pub unpushed: Vec<Digest>,
+    /// The requested platforms for which the index has no image.
+    pub unmatched: BTreeSet<String>,
 }
 
 impl ImageParts {
@@ -47,24 +61,69 @@ impl ImageParts {
         !self.missing().any(|part| part.is_manifest)
     }
 
-    /// Whether the image exists and all its parts are here.
+    /// Whether the image exists for every requested platform, and all its parts are here.
     #[must_use]
     pub fn is_whole(&self) -> bool {
-        !self.parts.is_empty() && self.missing().next().is_none()
+        !self.parts.is_empty() && self.unmatched.is_empty() && self.missing().next().is_none()
     }
 
     /// The parts that are not here.
     pub fn missing(&self) -> impl Iterator<Item = &ImagePart> {
         self.parts.iter().filter(|part| !part.is_here)
     }
+
+    /// The warning about platforms without an image, if there are any.
+    #[must_use]
+    pub fn platform_warning(&self) -> Option<String> {
+        let names = Vec::from_iter(self.unmatched.iter().map(String::as_str)).join(", ");
+        (!names.is_empty()).then(|| format!("the index has no image for {names}"))
+    }
+}
+
+/// The parts of an image by platform, to judge what another site answers about them.
+#[derive(Clone, Debug, Default)]
+pub(in crate::registry) struct PlatformParts {
+    /// Everything that a pull may ask for.
+    pub(in crate::registry) all: Vec<Digest>,
+    by_platform: BTreeMap<String, Vec<Digest>>,
+}
+
+impl PlatformParts {
+    #[cfg(test)]
+    pub(in crate::registry) fn without_index(all: Vec<Digest>) -> Self {
+        Self { by_platform: [(ANY_PLATFORM.to_owned(), all.clone())].into(), all }
+    }
+
+    /// Whether the image is an index whose platforms are known.
+    pub(in crate::registry) fn has_platforms(&self) -> bool {
+        !self.by_platform.is_empty() && !self.by_platform.contains_key(ANY_PLATFORM)
+    }
+
+    /// The platforms of which a site has every part.
+    pub(in crate::registry) fn whole_platforms(&self, has: impl Fn(&Digest) -> bool) -> BTreeSet<String> {
+        let whole = self.by_platform.iter().filter(|(_, parts)| parts.iter().all(&has));
+        whole.map(|(platform, _)| platform.clone()).collect()
+    }
+}
+
+/// The purpose of a walk over an image.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// Only what a runtime requests.
+    Pull,
+    /// Also attestations, referrers and cosign's attachments.
+    Placement,
 }
 
 /// What one manifest names.
+#[derive(Default)]
 struct ManifestContents {
     size: u64,
     is_here: bool,
     blobs: Vec<(Digest, u64)>,
     children: Vec<Digest>,
+    /// For an index that was read: the child of each requested platform.
+    matched: Option<Vec<(String, Digest)>>,
 }
 
 impl Registry {
@@ -79,7 +138,61 @@ impl Registry {
         digest: Digest,
         platforms: &BTreeSet<String>,
     ) -> Result<ImageParts, ShelfError> {
-        Box::pin(self.walk_image(name, digest, platforms, true)).await
+        Box::pin(self.walk_image(name, digest, platforms, Purpose::Placement)).await
+    }
+
+    /// The parts that runtimes of these platforms (none: all) request.
+    pub(in crate::registry) async fn pull_parts(
+        &self,
+        name: &RepositoryName,
+        digest: Digest,
+        platforms: &BTreeSet<String>,
+    ) -> Result<ImageParts, ShelfError> {
+        Box::pin(self.walk_image(name, digest, platforms, Purpose::Pull)).await
+    }
+
+    /// The same for each platform apart. Without `platforms`: for those of the index, or else for [`ANY_PLATFORM`].
+    pub(in crate::registry) async fn pull_parts_by_platform(
+        &self,
+        name: &RepositoryName,
+        digest: Digest,
+        platforms: &BTreeSet<String>,
+    ) -> Result<BTreeMap<String, ImageParts>, ShelfError> {
+        let mut platforms = platforms.clone();
+        if platforms.is_empty() {
+            platforms.extend(self.platforms_in(name, &digest).await?.into_iter().map(|(platform, _)| platform));
+        }
+        if platforms.is_empty() || platforms.len() > MAX_PLATFORMS {
+            platforms = [ANY_PLATFORM.to_owned()].into();
+        }
+        let mut found = BTreeMap::new();
+        for platform in platforms {
+            let one = (platform != ANY_PLATFORM).then(|| platform.clone()).into_iter().collect();
+            found.insert(platform, self.pull_parts(name, digest, &one).await?);
+        }
+        Ok(found)
+    }
+
+    /// The parts of an image for the platforms of its index, and for those that policies name.
+    pub(in crate::registry) async fn platform_parts(
+        &self,
+        name: &RepositoryName,
+        digest: Digest,
+    ) -> Result<PlatformParts, ShelfError> {
+        let all = self.parts_of(name, digest).await?.into_iter().collect();
+        let mut found = self.pull_parts_by_platform(name, digest, &BTreeSet::new()).await?;
+        if !found.contains_key(ANY_PLATFORM) {
+            let (rules, project) =
+                (self.placement_rules(), self.directory.read(|it| it.project(&name.project()).cloned()));
+            let rules = project.map(|project| rules.of_project(&project)).unwrap_or_default();
+            let named: BTreeSet<_> = rules.iter().flat_map(|rule| &rule.policy().platforms).cloned().collect();
+            if !named.is_empty() {
+                found.extend(self.pull_parts_by_platform(name, digest, &named).await?);
+            }
+        }
+        found.retain(|_, image| image.unmatched.is_empty() && image.unpushed.is_empty());
+        let digests = |image: ImageParts| image.parts.iter().map(|part| part.digest).collect();
+        Ok(PlatformParts { all, by_platform: found.into_iter().map(|(name, it)| (name, digests(it))).collect() })
     }
 
     /// The digests of all that a pull of an image may ask for: all platforms, and no accessories.
@@ -88,8 +201,21 @@ impl Registry {
         name: &RepositoryName,
         digest: Digest,
     ) -> Result<BTreeSet<Digest>, ShelfError> {
-        let found = Box::pin(self.walk_image(name, digest, &BTreeSet::new(), false)).await?;
+        let found = self.pull_parts(name, digest, &BTreeSet::new()).await?;
         Ok(found.parts.iter().map(|part| part.digest).chain(found.unpushed).collect())
+    }
+
+    /// The platforms of an index that is stored here, each with its child.
+    pub(in crate::registry) async fn platforms_in(
+        &self,
+        name: &RepositoryName,
+        index: &Digest,
+    ) -> Result<Vec<(String, Digest)>, ShelfError> {
+        let Some(stored) = self.stored_manifest(name, self.mirror.place(name).as_ref(), index).await? else {
+            return Ok(Vec::new());
+        };
+        let listed = self.fetch.parse_in_turn(name, stored.bytes, |bytes| listed_platforms(bytes)).await;
+        Ok(listed.map_err(ManifestError::from)?)
     }
 
     async fn walk_image(
@@ -97,10 +223,11 @@ impl Registry {
         name: &RepositoryName,
         image: Digest,
         platforms: &BTreeSet<String>,
-        with_accessories: bool,
+        purpose: Purpose,
     ) -> Result<ImageParts, ShelfError> {
         let (mut found, mut manifests, mut blobs) = (ImageParts::default(), BTreeSet::new(), BTreeSet::new());
         let (mut own, mut accessories) = (vec![image], Vec::new());
+        let (cache, mut matched) = (self.mirror.place(name), None::<Vec<_>>);
         while let Some((digest, is_accessory)) =
             own.pop().map(|digest| (digest, false)).or_else(|| Some((accessories.pop()?, true)))
         {
@@ -111,14 +238,21 @@ impl Registry {
                 return Err(ShelfError::TooMany { what: "manifests", most: MAX_MANIFESTS });
             }
             breathe().await;
-            let Some(contents) = self.contents_of(name, digest, (!is_accessory).then_some(platforms)).await? else {
+            let choice = (!is_accessory && !platforms.is_empty()).then(|| (platforms.clone(), purpose));
+            let Some(contents) = self.contents_of(name, cache.as_ref(), digest, choice).await? else {
                 found.unpushed.push(digest);
                 continue;
             };
             let ManifestContents { size, is_here, children, .. } = contents;
+            if let Some(more) = contents.matched {
+                matched.get_or_insert_default().extend(more);
+            }
             found.parts.push(ImagePart { digest, size, is_manifest: true, is_accessory, is_here });
             for (digest, size) in contents.blobs.into_iter().filter(|(digest, _)| blobs.insert(*digest)) {
-                let is_here = self.blob_size(name, &digest).await.map_err(InternalFault::from)?.is_some();
+                let mut is_here = false;
+                for name in cache.as_ref().map_or_else(|| vec![name], |cache| cache.repositories().collect()) {
+                    is_here |= self.blob_size(name, &digest).await.map_err(InternalFault::from)?.is_some();
+                }
                 found.parts.push(ImagePart { digest, size, is_manifest: false, is_accessory, is_here });
                 tokio::task::coop::consume_budget().await;
             }
@@ -126,42 +260,73 @@ impl Registry {
                 return Err(ShelfError::TooMany { what: "parts", most: MAX_PARTS });
             }
             if is_accessory { &mut accessories } else { &mut own }.extend(children.into_iter().rev());
-            if with_accessories {
+            if purpose == Purpose::Placement {
                 accessories.extend(self.accessories_of(name, &digest).await?);
             }
         }
+        if let Some(mut matched) = matched.filter(|_| found.is_known()) {
+            matched.retain(|(_, child)| !found.unpushed.contains(child));
+            found.unmatched =
+                platforms.iter().filter(|it| matched.iter().all(|(name, _)| name != *it)).cloned().collect();
+        }
         Ok(found)
+    }
+
+    /// A manifest on this site's disk, pushed or cached.
+    async fn stored_manifest(
+        &self,
+        name: &RepositoryName,
+        cache: Option<&ProxiedRepository>,
+        digest: &Digest,
+    ) -> Result<Option<StoredManifest>, ShelfError> {
+        let pushed =
+            self.store.meta().manifest(name, &Reference::Digest(*digest)).await.map_err(InternalFault::from)?;
+        if pushed.is_some() || cache.is_none() {
+            return Ok(pushed);
+        }
+        Ok(self.mirror.shown(name, digest).await.map_err(ManifestError::from)?.map(|cached| cached.manifest))
     }
 
     /// What a manifest names, by its bytes or else by its records; `None` if it is not alive.
     async fn contents_of(
         &self,
         name: &RepositoryName,
+        cache: Option<&ProxiedRepository>,
         digest: Digest,
-        platforms: Option<&BTreeSet<String>>,
+        choice: Option<(BTreeSet<String>, Purpose)>,
     ) -> Result<Option<ManifestContents>, ShelfError> {
-        let (meta, reference) = (self.store.meta(), Reference::Digest(digest));
-        let platforms = platforms.filter(|platforms| !platforms.is_empty()).cloned();
-        let Some(stored) = meta.manifest(name, &reference).await.map_err(InternalFault::from)? else {
-            let Some(listed) = meta.artifact(name, &reference).await.map_err(InternalFault::from)? else {
-                return Ok(None);
-            };
+        let recorded = async || {
             let (blobs, children) = self.fetch.recorded_contents(name, &digest).await.map_err(InternalFault::from)?;
-            let children = if platforms.is_some() { Vec::new() } else { children };
-            return Ok(Some(ManifestContents { size: listed.size, is_here: false, blobs, children }));
+            Ok::<_, InternalFault>(ManifestContents { blobs, children, ..ManifestContents::default() })
+        };
+        let Some(stored) = self.stored_manifest(name, cache, &digest).await? else {
+            let listed = self.store.meta().artifact(name, &Reference::Digest(digest)).await;
+            let Some(listed) = listed.map_err(InternalFault::from)? else {
+                // Cached content has no records, so the upstream may have it.
+                return Ok(cache.map(|_| ManifestContents::default()));
+            };
+            let recorded = recorded().await?;
+            let children = if choice.is_some() { Vec::new() } else { recorded.children };
+            return Ok(Some(ManifestContents { size: listed.size, children, ..recorded }));
         };
         let (size, kind) = (stored.bytes.len() as u64, stored.media_type);
         let parsed = self.fetch.parse_in_turn(name, stored.bytes, move |bytes| {
             let manifest = Manifest::parse(bytes, Some(&kind)).ok()?;
-            let chosen = platforms.and_then(|platforms| children_to_place(bytes, &platforms));
-            let children = chosen.unwrap_or_else(|| manifest.children().iter().map(|child| child.digest).collect());
-            Some((manifest.required_blobs().map(|blob| (blob.digest, blob.size)).collect(), children))
+            let choice = choice.filter(|_| manifest.kind().is_index());
+            let chosen = choice.and_then(|(platforms, purpose)| {
+                let chosen = select_children(bytes, &platforms)?;
+                Some((if purpose == Purpose::Pull { chosen.pulled } else { chosen.placed }, chosen.matched))
+            });
+            let (children, matched) = chosen.unzip();
+            let children = children.unwrap_or_else(|| manifest.children().iter().map(|child| child.digest).collect());
+            let blobs = manifest.required_blobs().map(|blob| (blob.digest, blob.size)).collect();
+            Some(ManifestContents { blobs, children, matched, ..ManifestContents::default() })
         });
-        let (blobs, children) = match parsed.await.map_err(ManifestError::from)? {
-            Some(named) => named,
-            None => self.fetch.recorded_contents(name, &digest).await.map_err(InternalFault::from)?,
+        let contents = match parsed.await.map_err(ManifestError::from)? {
+            Some(contents) => contents,
+            None => recorded().await?,
         };
-        Ok(Some(ManifestContents { size, is_here: true, blobs, children }))
+        Ok(Some(ManifestContents { size, is_here: true, ..contents }))
     }
 
     /// The referrers of a manifest, cosign's attachments, and the index under the referrers' fallback tag.

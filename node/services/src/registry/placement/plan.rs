@@ -204,6 +204,9 @@ impl<'a> Planner<'a> {
             }
             if is_planned {
                 self.warnings.note_selected(rule, project);
+                if let Some(warning) = self.ledger.platform_warning(&parts) {
+                    self.warnings.note_missing_platform(rule, name, image, warning);
+                }
             }
             form_of.insert((at, id), (u32::try_from(self.forms.len()).unwrap_or(u32::MAX), is_planned));
             self.forms.push(ImageForm { image: self.images + at, parts, is_planned });

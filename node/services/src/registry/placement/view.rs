@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ground::cost::Mutex;
 use protocol::identity::NodeKey;
-use protocol::placement::{PlacedSite, ProjectPlacement};
+use protocol::placement::{PlacedSite, PlacementRule, ProjectPlacement};
 use protocol::record::RecordId;
 use protocol::roster::Roster as _;
 
@@ -68,6 +68,20 @@ impl PlacementView {
         let may_hold =
             |site: &&PlacedSite| self.roster.as_ref().is_none_or(|roster| roster.may_hold(&site.key, &project.scope));
         self.sites.iter().filter(may_hold)
+    }
+
+    /// The enabled rules that cover a repository and select a site.
+    pub fn rules_at(&self, site: &NodeKey, project: &ProjectEntry, path: &str) -> Vec<&PlacementRule> {
+        let Some(site) = self.site(site) else { return Vec::new() };
+        let mut rules = self.rules.of_project(project);
+        rules.retain(|rule| rule.is_active() && rule.covers_repository(path) && rule.selects_site(site));
+        rules
+    }
+
+    /// The platforms to which these rules limit the repository at the site; none means all.
+    #[must_use]
+    pub fn platforms_at(&self, site: &NodeKey, project: &ProjectEntry, path: &str) -> BTreeSet<String> {
+        super::ledger::platforms_of(self.rules_at(site, project, path).iter().map(|rule| &rule.policy().platforms))
     }
 
     /// The placement of a project. It costs a pass over all sites for each rule, so keep it for all repositories.

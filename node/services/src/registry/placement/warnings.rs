@@ -27,6 +27,8 @@ pub(super) struct PlanWarnings {
     pushed_outside: BTreeMap<String, BTreeSet<String>>,
     /// The repositories whose policies allow no region in common.
     nowhere: BTreeSet<String>,
+    /// The images that lack a platform, by policy and warning.
+    unmatched: BTreeMap<(String, String), Vec<String>>,
 }
 
 fn names<'a>(sites: impl Iterator<Item = &'a PlacedSite>) -> String {
@@ -97,6 +99,19 @@ impl PlanWarnings {
     /// Notes that a rule places an image of a project.
     pub(super) fn note_selected(&mut self, rule: &PlacementRule, project: &ProjectEntry) {
         self.selected.entry(rule.policy().id).or_default().entry(project.scope).or_insert_with(|| project.clone());
+    }
+
+    /// Notes an image whose index lacks a platform of the rule.
+    pub(super) fn note_missing_platform(
+        &mut self,
+        rule: &PlacementRule,
+        name: &RepositoryName,
+        image: &PlacedImage,
+        warning: &str,
+    ) {
+        let image =
+            image.tags.first().map_or_else(|| format!("{name}@{}", image.digest), |tag| format!("{name}:{tag}"));
+        self.unmatched.entry((rule.policy().name.clone(), warning.to_owned())).or_default().push(image);
     }
 
     /// Looks for images of a repository that were pushed where their bytes may not be.
@@ -188,7 +203,11 @@ impl PlanWarnings {
             let repositories = some(repositories.iter().map(String::as_str));
             format!("{site} is outside the allowed regions, and images of {repositories} were pushed there")
         });
-        let mut all: Vec<_> = general.into_iter().flatten().chain(outside).chain(self.sentences).collect();
+        let unmatched = self.unmatched.iter().map(|((policy, warning), images)| {
+            format!("{policy}: {warning} in {}", some(images.iter().map(String::as_str)))
+        });
+        let mut all: Vec<_> = general.into_iter().flatten().chain(outside).chain(unmatched).collect();
+        all.extend(self.sentences);
         let more = all.len().saturating_sub(MAX_WARNINGS);
         all.truncate(MAX_WARNINGS);
         all.extend((more > 0).then(|| format!("{more} more warnings are left out: plan one policy at a time")));

@@ -110,7 +110,11 @@ impl Registry {
             if !forms.contains_key(&platforms) {
                 forms.insert(platforms.clone(), ledger.add(self, place, image.digest, &platforms).await?);
             }
-            parts_at.insert(site.key, forms.get(&platforms).cloned().unwrap_or_default());
+            let parts = forms.get(&platforms).cloned().unwrap_or_default();
+            if let Some((first, warning)) = reasons.first_mut().zip(ledger.platform_warning(&parts)) {
+                first.reason = format!("{}, but {warning}", first.reason);
+            }
+            parts_at.insert(site.key, parts);
             shown.push(WhyHeldAt {
                 site: site.name.clone(),
                 region: site.region().to_owned(),

@@ -103,8 +103,8 @@ impl Registry {
         }
     }
 
-    /// All parts of the images that a policy wants here, of their forerunners, and of those that were pulled recently,
-    /// for all platforms.
+    /// All parts of the images that a policy wants here, of their forerunners, of the versions that their tags fall back
+    /// to, and of those that were pulled recently, for all platforms.
     async fn needed_parts(
         &self,
         view: &PlacementView,
@@ -121,6 +121,14 @@ impl Registry {
             if wanted.contains_key(&at) || forerunners.contains(&at) || self.is_recent(image.pulled, unused_for) {
                 let parts = self.image_parts(name, image.digest, &all_platforms).await?.parts;
                 needed.extend(parts.iter().map(|part| part.digest));
+            }
+        }
+        for image in wanted.keys().filter_map(|at| inventory.images.get(*at)) {
+            for tag in image.tags.iter().filter_map(|tag| tag.parse().ok()) {
+                if let Some(fallback) = Box::pin(self.fallback_for(name, &tag, image.digest)).await? {
+                    let parts = self.image_parts(name, fallback.digest, &all_platforms).await?.parts;
+                    needed.extend(parts.iter().map(|part| part.digest));
+                }
             }
         }
         Ok(needed)

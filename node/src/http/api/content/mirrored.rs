@@ -61,8 +61,22 @@ pub(in crate::http::api) async fn why(ask: &Ask<'_>) -> Result<Response, Error> 
         return Err(error::bad_request("the content of a digest never changes: ask about a tag"));
     };
     let why = ask.call.registry().why_pull(permit, &repository, &tag).await?;
+    let local = ask.call.registry().local_image(permit, repository.clone(), tag.clone());
+    let local = surveys::answer(ask.call, |_| async { Ok(local.await?) }).await?;
+    let (parts, missing) = local.parts;
     let mut then = match &why.plan {
+        Some(plan) if plan.is_here && missing > 0 => {
+            let first = if plan.asks_first { "the upstream is asked whether the tag has changed; " } else { "" };
+            let then = format!(
+                "{first}the cache lacks {missing} of the image's {parts} parts: the upstream is asked for them"
+            );
+            with_failures(ask, &then, &why.failures)
+        }
         Some(plan) => with_failures(ask, plan.then, &why.failures),
+        None if missing == 0 && ask.call.registry().check_region(&repository).is_ok() => {
+            let what = if local.is_whole { "the complete image" } else { "all that exists of the image" };
+            format!("{what} is here: no other site is asked")
+        }
         None => {
             let (registry, names_sites) = (ask.call.registry(), ask.logged_in().is_ok());
             let pull = Permission::new(Resource::Repository, Verb::Pull);
@@ -73,6 +87,10 @@ pub(in crate::http::api) async fn why(ask: &Ask<'_>) -> Result<Response, Error> 
             Box::pin(registry.why_from_sites(&image, turn)).await?
         }
     };
+    local.notes.iter().for_each(|note| then.push_str(&format!("; {note}")));
+    if !local.platforms.is_empty() {
+        then.push_str(&format!("; platforms that are complete here: {}", local.platforms));
+    }
     if ask.call.registry().has_enforced_gate(permit.project().scope, &repository) {
         then.push_str(&format!("; a gate may refuse it: see `portolan why denied {repository}:{tag}`"));
     }
@@ -85,6 +103,8 @@ pub(in crate::http::api) async fn why(ask: &Ask<'_>) -> Result<Response, Error> 
         digest: known.map(|(digest, _)| digest),
         asked_seconds_ago: known.map(|(_, age)| age.as_secs()),
         is_here: why.plan.as_ref().is_none_or(|plan| plan.is_here),
+        is_whole: local.is_whole,
+        fallback: local.fallback,
         then,
     })
 }

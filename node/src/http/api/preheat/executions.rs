@@ -24,7 +24,12 @@ const fn status(state: State) -> &'static str {
         State::Copying | State::CatchingUp => "Running",
         State::WaitingForWindow | State::WaitingForSchedule => "Scheduled",
         State::Stopped | State::Disabled => "Stopped",
-        State::DiskFull | State::NoSource | State::Failing | State::Unreadable | State::OldVersion => "Error",
+        State::DiskFull
+        | State::NoSource
+        | State::NoPlatform
+        | State::Failing
+        | State::Unreadable
+        | State::OldVersion => "Error",
         State::Queued | State::WaitingForRegion | State::BudgetUsed | State::Away | State::NotAsked | State::Silent => {
             "Pending"
         }

@@ -279,7 +279,9 @@ impl State {
         let ids = self.records.versions(&topic.scope, topic.kind, &topic.key);
         let mut all: Vec<StoredRecord> = ids.iter().filter_map(|id| self.records.get(id)).collect();
         all.sort_by_key(|held| std::cmp::Reverse((held.record.time(), held.record.id())));
-        all.iter().filter_map(|held| TagVersion::read(held).ok()).collect()
+        let is_void = |id: &RecordId| self.view.kept().version(id).is_none_or(|it| it.void.is_some());
+        let versions = all.iter().filter_map(|held| TagVersion::read(held).ok());
+        versions.map(|version| TagVersion { is_void: is_void(&version.record), ..version }).collect()
     }
 
     pub(super) fn decide_tag(&mut self, decide: &DecideTag) -> Result<DecideTagOutcome, MetaError> {

@@ -239,13 +239,14 @@ impl View {
         let Some(number) = self.topic(&Topic::tag(scope, repository, tag))? else { return Ok(Vec::new()) };
         let (numbers, records) = (self.numbers()?, self.records()?);
         let library = Library { numbers: &numbers, records: &records };
-        let version = |number: &u64| {
-            let held = library.promised(*number)?;
-            TagVersion::read(&held).map_err(|why| records.damaged(&number.to_be_bytes(), why))
-        };
         let mut versions = self.kept()?.versions_of(number)?;
-        versions.sort_unstable_by(|one, other| other.cmp(one));
-        versions.iter().take(limit).map(|(_, number)| version(number)).collect()
+        versions.sort_unstable_by_key(|(row, number)| std::cmp::Reverse((row.time, *number)));
+        let read = versions.iter().take(limit).map(|(row, number)| {
+            let held = library.promised(*number)?;
+            let version = TagVersion::read(&held).map_err(|why| records.damaged(&number.to_be_bytes(), why))?;
+            Ok(TagVersion { is_void: row.standing(version.record).is_none_or(|it| it.void.is_some()), ..version })
+        });
+        read.collect()
     }
 
     pub(super) fn deleted_manifest(

@@ -230,10 +230,10 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Library<'_, T> {
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
     /// The versions of a topic with their times, from the table of what is kept of topics.
-    pub(super) fn versions_of(&self, topic: u64) -> Result<Vec<(HybridTime, u64)>, Failure> {
+    pub(super) fn versions_of(&self, topic: u64) -> Result<Vec<(VersionRow, u64)>, Failure> {
         let page = self.page(&versions(topic), None, usize::MAX, |rest, row| {
             let number = rest.get(24..).and_then(read_number).ok_or("the version can't be read")?;
-            Ok(Some((rows::decode::<VersionRow>(row)?.time, number)))
+            Ok(Some((rows::decode::<VersionRow>(row)?, number)))
         })?;
         Ok(page.items)
     }

@@ -165,6 +165,7 @@ impl Shelf {
         for tag in rack.tags_of(repository, digest).cloned().collect::<Vec<_>>() {
             let name = (repository.clone(), tag);
             rack.tags.remove(&name);
+            rack.histories.remove(&name);
             rack.tagged.remove(*digest, name);
         }
         rack.unlist(repository, digest);

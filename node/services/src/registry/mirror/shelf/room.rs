@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName, Tag};
 
-use super::{AHEAD, Item, Rack, Shelf, Victim, Whose};
+use super::{AHEAD, Item, Rack, Shelf, TagHistory, Victim, Whose};
 
 /// Most entries of one project.
 pub(in super::super) const PROJECT_ENTRIES: usize = 400_000;
@@ -33,7 +33,8 @@ impl Rack {
     /// What is not pinned, in the order of going. Large manifests are first, so that a few of them push out no images.
     fn by_expense(&self, pinned: &BTreeSet<Digest>) -> Vec<(&Digest, &Item)> {
         let mut all: Vec<_> = self.items.iter().filter(|(digest, _)| !pinned.contains(*digest)).collect();
-        all.sort_by_key(|(_, item)| (!item.is_large(), item.worth()));
+        let score = self.scores();
+        all.sort_by_cached_key(|(digest, item)| (!item.is_large(), score(digest, item)));
         all
     }
 }
@@ -79,11 +80,12 @@ impl Shelf {
 
     /// Forgets the tags whose manifests are not here. A pull notes them again.
     pub(in super::super) fn forget_loose_tags(&mut self, project: &ScopeId) {
-        let Some(Rack { tags, tagged, items, .. }) = self.0.get_mut(project) else { return };
+        let Some(Rack { tags, tagged, items, histories, .. }) = self.0.get_mut(project) else { return };
         tags.retain(|name, digest| {
-            let is_here = items.contains_key(digest);
+            let is_here = items.contains_key(digest) || matches!(histories.get(name), Some(TagHistory::Moved(_)));
             if !is_here {
                 tagged.remove(*digest, name.clone());
+                histories.remove(name);
             }
             is_here
         });

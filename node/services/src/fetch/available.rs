@@ -1,0 +1,70 @@
+//! Asks other sites whether blobs could be fetched now, without fetching them. No state.
+
+use std::sync::Arc;
+
+use mesh::exchange::{MAX_ASKED, have};
+use mesh::member::MeshMember;
+use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
+use protocol::{Digest, RepositoryName};
+use tokio::sync::mpsc;
+use wire::inspect::TransferKind;
+
+use super::candidates::ASKED;
+use super::peers::{DOUBT, HEDGE};
+use super::{Fetch, TransferSubject};
+
+impl Fetch {
+    /// Whether each of these blobs is at a site that answers. It asks the sites that a download would, in the same order.
+    /// The caller bounds the time.
+    pub async fn are_available(&self, repository: &RepositoryName, mut blobs: Vec<Digest>) -> bool {
+        blobs.truncate(MAX_ASKED);
+        let (Some(member), Some(last)) = (self.0.parts.site.member(), blobs.last()) else { return blobs.is_empty() };
+        let Ok(Some(wanted)) = self.wanted(repository, last).await else { return false };
+        let Some(scope) = wanted.project else { return false };
+        let trail = self.begin_transfer(TransferSubject::of(&wanted, TransferKind::Blob));
+        trail.forget();
+        let mut sites = self.sites_to_ask(member, &wanted, scope, None, &trail).await.into_iter();
+        let ((answers, mut answered), asked) = (mpsc::channel(ASKED), Arc::<[Digest]>::from(blobs.as_slice()));
+        let mut waiting = 0_usize;
+        while !blobs.is_empty() && (waiting > 0 || sites.len() > 0) {
+            if let Some(site) = sites.next() {
+                let (this, member, asked, answers) =
+                    (self.clone(), Arc::clone(member), Arc::clone(&asked), answers.clone());
+                waiting += 1;
+                self.0.parts.scope.spawn("question about blobs", async move {
+                    tokio::select! {
+                        had = this.ask_site_for(&member, site, scope, &asked) => drop(answers.send((site, had)).await),
+                        () = answers.closed() => {}
+                    }
+                });
+            }
+            tokio::select! {
+                Some((site, had)) = answered.recv() => {
+                    waiting -= 1;
+                    let now = self.0.parts.clock.monotonic();
+                    for (blob, _) in asked.iter().zip(had).filter(|(blob, had)| *had && !self.0.suspects.has(site, **blob, now)) {
+                        blobs.retain(|missing| missing != blob);
+                    }
+                }
+                () = self.0.parts.clock.sleep(HEDGE), if sites.len() > 0 => {}
+            }
+        }
+        blobs.is_empty()
+    }
+
+    /// For each blob, whether a site has it; nothing if it does not answer. A link may be dead and still look alive, so a
+    /// second one is tried.
+    async fn ask_site_for(&self, member: &MeshMember, site: NodeKey, scope: ScopeId, blobs: &[Digest]) -> Vec<bool> {
+        for _ in 0..2 {
+            let Ok(link) = member.link(site).await else { break };
+            tokio::select! {
+                Ok(had) = have(&link, &scope, blobs) => return had,
+                _ = link.closed() => {}
+                () = self.0.parts.clock.sleep(DOUBT) => {}
+            }
+            member.doubt(&link);
+        }
+        Vec::new()
+    }
+}

@@ -1,0 +1,85 @@
+//! The time from a join to the first reconciliation. The site does not know yet which projects, accounts and gates exist, so
+//! any answer to a registry client could be wrong.
+//!
+//! State: a setting, written at the first start after a join. Data of earlier versions has none, and counts as caught up.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use protocol::roster::Roster as _;
+use storage::meta::MetaError;
+
+use super::Site;
+use super::leaving::has_left;
+use crate::directory::Directory;
+use crate::mesh::accounts::At;
+
+const SETTING: &str = "mesh.catching_up";
+
+/// Between two checks. It doubles up to the second value.
+const CHECK: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
+
+/// The longest wait for password verifiers, which follow the records. Some may be at sites that are offline.
+const VERIFIERS: Duration = Duration::from_secs(3);
+
+impl Site {
+    /// Whether the site has joined a mesh and has not received its records yet.
+    #[must_use]
+    pub fn is_catching_up(&self) -> bool {
+        self.catching_up.load(Ordering::Relaxed)
+    }
+
+    /// Reads the state. `has_joined`: this is the first start after a join.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn open_catch_up(&self, has_joined: bool) -> Result<(), MetaError> {
+        let meta = self.store.meta();
+        if has_joined {
+            meta.put_setting(SETTING, vec![1]).await?;
+        }
+        let is_set = meta.setting(SETTING).await?.is_some_and(|value| value == [1]);
+        self.catching_up.store(is_set && !has_left(meta).await?, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Notes that the records have arrived.
+    pub(crate) async fn end_catch_up(&self) -> Result<(), MetaError> {
+        if self.is_catching_up() {
+            let stored = self.store.meta().put_setting(SETTING, Vec::new()).await;
+            self.catching_up.store(false, Ordering::Relaxed);
+            stored?;
+        }
+        Ok(())
+    }
+
+    /// Ends the catch-up after the first reconciliation with a site that has something to tell.
+    pub async fn follow_catch_up(&self, directory: &Arc<Directory>) {
+        let (mut pause, mut counts_from, mut deadline) = (CHECK.0, Duration::ZERO, None);
+        while self.is_catching_up() {
+            self.clock.sleep(pause).await;
+            pause = (pause * 2).min(CHECK.1);
+            let Some(member) = self.member() else { continue };
+            let (Some(picture), now) = (member.picture().await, self.clock.monotonic()) else { continue };
+            if picture.agreed.is_none_or(|ago| now.saturating_sub(ago) < counts_from)
+                || directory.refresh().await.is_err()
+            {
+                continue;
+            }
+            // Two newcomers on one network agree with each other while both know nothing.
+            let roster = self.records.present();
+            let has_authority = picture.sites.iter().any(|site| site.link.is_some() && roster.administers(&site.key));
+            if !has_authority && directory.read(|book| book.projects().next().is_none()) {
+                counts_from = now;
+                continue;
+            }
+            let has_verifiers = directory.lacking(&At(&roster, roster.me())).await.is_ok_and(|it| it.is_empty());
+            if (has_verifiers || now >= *deadline.get_or_insert(now + VERIFIERS))
+                && let Err(error) = self.end_catch_up().await
+            {
+                tracing::warn!(%error, "this site has caught up, and will wait for its mesh again after a restart");
+            }
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Fetches the rest of an image that a client pulled, within the windows, rate and budget of the policies that cover its
+//! repository at this site. No state.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::record::governed::PlacementPolicy;
+use protocol::{Digest, RepositoryName};
+use wire::replication_status::ReplicationState as State;
+
+use super::PolicyKey;
+use super::board::{Claim, Outcome};
+use super::image::ImagePace;
+use super::meter::PolicyMeter;
+use crate::registry::Registry;
+
+/// Between two checks that the window is still open.
+const TICK: Duration = Duration::from_millis(250);
+
+/// The key of the meter that applies where no policy does. Policies have ids from 1.
+const NO_POLICY: PolicyKey = (None, 0);
+
+impl Registry {
+    /// Makes one attempt, and returns the obstacle if the image is not whole afterwards.
+    pub(in crate::registry) async fn bring_pulled_image(
+        &self,
+        name: &RepositoryName,
+        digest: Digest,
+        platforms: &BTreeSet<String>,
+    ) -> Result<(), String> {
+        let (key, meter) = self.meter_for(name).await.map_err(State::words)?;
+        let pace = ImagePace::new(self.clone(), Arc::clone(&meter));
+        let claim = Claim::of_pull(name.clone(), digest, platforms.clone());
+        let barrier = || self.board().policies.get(&key).and_then(|work| work.barrier).map(|(state, _)| state);
+        let mut attempt = Box::pin(self.bring_image(&claim, &pace));
+        let outcome = loop {
+            tokio::select! {
+                outcome = &mut attempt => break outcome,
+                () = self.clock.sleep(TICK) => {}
+            }
+            // Ranges that the budget has paid for are not cut off.
+            if let Some(barrier) = barrier().filter(|barrier| *barrier != State::BudgetUsed) {
+                pace.halt(barrier.words());
+            }
+        };
+        if key != NO_POLICY && meter.is_unsaved() {
+            meter.save(&self.store, 0).await.map_err(|error| error.to_string())?;
+        }
+        match outcome {
+            Outcome::Whole | Outcome::Failed(State::NoPlatform, _) => Ok(()),
+            Outcome::Failed(state, _) => Err(state.words().into()),
+            Outcome::DiskFull => Err(State::DiskFull.words().into()),
+            Outcome::Paused | Outcome::WaitsForRegion => Err(barrier().unwrap_or(State::BudgetUsed).words().into()),
+        }
+    }
+
+    /// The meter of the covering policy with the highest priority that may move bytes now, or else the reason to wait.
+    async fn meter_for(&self, name: &RepositoryName) -> Result<(PolicyKey, Arc<PolicyMeter>), State> {
+        let project = self.directory.read(|book| book.project(&name.project()).cloned()).ok_or(State::Failing)?;
+        let view = self.placement_view().await;
+        let mut rules = view.rules_at(view.me(), &project, name.path());
+        rules.sort_by_key(|rule| Reverse(rule.policy().priority));
+        let (mut board, mut obstacle) = (self.board(), None);
+        for rule in rules {
+            let is_own = view.rules().in_scope(Some(project.scope)).any(|own| std::ptr::eq(own, rule));
+            let key = (is_own.then_some(project.scope), rule.policy().id);
+            let Some(work) = board.policies.get_mut(&key).filter(|work| *work.policy() == *rule.policy()) else {
+                return Err(State::CatchingUp);
+            };
+            work.refresh(self.now());
+            match work.barrier {
+                Some((state, _)) => obstacle = obstacle.or(Some(state)),
+                None => return Ok((key, Arc::clone(&work.meter))),
+            }
+        }
+        let unlimited = || PolicyMeter::new(NO_POLICY, &PlacementPolicy::default(), None, Arc::clone(&self.clock));
+        obstacle.map_or_else(|| Ok((NO_POLICY, Arc::new(unlimited()))), Err)
+    }
+}

@@ -1,0 +1,298 @@
+//! Fetches the missing parts of images that were pulled here, in the background.
+//!
+//! State: [`CompletionQueue`]. An entry is stored as a local value once the client's own downloads have ended, so it
+//! outlives a restart while it waits for a window or for the uplink.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use protocol::record::ScopeId;
+use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
+use serde::{Deserialize, Serialize};
+use storage::meta::MetaError;
+use wire::images::IncompleteImage;
+
+use super::locked;
+use crate::registry::metadata::COMPLETE_PULLS;
+use crate::registry::mirror::{MirrorError, ProxiedRepository};
+use crate::registry::placement::ImageParts;
+use crate::registry::{InternalFault, ManifestError, Registry, ShelfError};
+
+const PREFIX: &str = "incomplete-image ";
+
+/// Most entries of one project, and of all.
+const MAX_EACH: usize = 512;
+const MAX_ENTRIES: usize = 4096;
+
+/// Images that are fetched at once. Each project has one at a time.
+const AT_ONCE: usize = 4;
+
+/// The time after a client's last request until the site looks for what it left out.
+const QUIET: Duration = Duration::from_millis(500);
+
+/// The pause after a failure doubles from the first to the longest.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+
+/// An image is given up after this time, which includes the start of a new month's budget.
+const GIVE_UP: Duration = Duration::from_secs(35 * 24 * 3600);
+
+/// Levels of nested indexes that are followed.
+const MAX_DEPTH: usize = 4;
+
+/// An image to be made whole.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Completion {
+    pub(super) scope: ScopeId,
+    pub(super) repository: RepositoryName,
+    pub(super) digest: Digest,
+    /// For an index; none means all.
+    pub(super) platforms: BTreeSet<String>,
+    /// Set if a client asked for this tag and got an earlier version. The entry ends when the tag moves on.
+    pub(super) tag: Option<Tag>,
+    pub(super) since: Timestamp,
+}
+
+impl Completion {
+    fn key(&self) -> Key {
+        (self.scope, self.repository.clone(), self.digest)
+    }
+
+    fn stored_name(&self) -> String {
+        format!("{PREFIX}{} {}@{}", self.scope, self.repository, self.digest)
+    }
+}
+
+type Key = (ScopeId, RepositoryName, Digest);
+
+#[derive(Debug)]
+struct Entry {
+    image: Completion,
+    /// The monotonic time of the next attempt.
+    due: Duration,
+    failures: u32,
+    obstacle: Option<String>,
+    is_running: bool,
+    is_stored: bool,
+}
+
+/// The images that wait, or are being fetched.
+#[derive(Debug, Default)]
+pub(super) struct CompletionQueue(BTreeMap<Key, Entry>);
+
+/// The end of one attempt.
+enum Attempt {
+    /// The image is whole, or no longer wanted.
+    Done,
+    /// A client or a policy is still downloading parts of it.
+    Busy,
+    Failed(String),
+}
+
+impl CompletionQueue {
+    /// Adds an image, or postpones its first attempt. Returns false if there is no room.
+    fn add(&mut self, image: Completion, due: Duration, is_stored: bool) -> bool {
+        if let Some(entry) = self.0.get_mut(&image.key()) {
+            entry.due = if entry.is_stored { entry.due.min(due) } else { due };
+            return true;
+        }
+        let has_room =
+            self.0.len() < MAX_ENTRIES && self.0.keys().filter(|key| key.0 == image.scope).count() < MAX_EACH;
+        if has_room {
+            self.0.insert(image.key(), Entry { image, due, failures: 0, obstacle: None, is_running: false, is_stored });
+        }
+        has_room
+    }
+
+    /// Takes the due image that has failed least, among the projects that have none running.
+    fn take(&mut self, now: Duration) -> Option<Completion> {
+        let busy: Vec<_> = self.0.values().filter(|entry| entry.is_running).map(|entry| entry.image.scope).collect();
+        let is_ready =
+            |entry: &&mut Entry| entry.due <= now && busy.len() < AT_ONCE && !busy.contains(&entry.image.scope);
+        let entry = self.0.values_mut().filter(is_ready).min_by_key(|entry| (entry.failures, entry.due))?;
+        entry.is_running = true;
+        Some(entry.image.clone())
+    }
+
+    /// Notes the end of an attempt. Returns whether a stored entry has ended.
+    fn settle(&mut self, key: &Key, attempt: Attempt, now: Duration) -> bool {
+        let Some(entry) = self.0.get_mut(key) else { return false };
+        entry.is_running = false;
+        match attempt {
+            Attempt::Done => return self.0.remove(key).is_some_and(|entry| entry.is_stored),
+            Attempt::Busy => entry.due = now + QUIET,
+            Attempt::Failed(obstacle) => {
+                entry.due = now + FIRST_PAUSE.saturating_mul(1 << entry.failures.min(10)).min(LONGEST_PAUSE);
+                (entry.failures, entry.obstacle) = (entry.failures.saturating_add(1), Some(obstacle));
+            }
+        }
+        false
+    }
+
+    pub(super) fn contains(&self, scope: ScopeId, repository: &RepositoryName, digest: Digest) -> bool {
+        self.0.contains_key(&(scope, repository.clone(), digest))
+    }
+
+    /// The number of images, and the first `shown` of them.
+    pub(super) fn status(&self, shown: usize) -> (u64, Vec<IncompleteImage>) {
+        let show = |Entry { image, obstacle, .. }: &Entry| IncompleteImage {
+            image: format!("{}@{}", image.repository, image.digest),
+            since: image.since,
+            obstacle: obstacle.clone(),
+        };
+        (self.0.len() as u64, self.0.values().take(shown).map(show).collect())
+    }
+}
+
+impl Registry {
+    pub(super) fn request_completion(&self, image: Completion) {
+        let (repository, digest) = (image.repository.clone(), image.digest);
+        if !locked(&self.outage.queue).add(image, self.clock.monotonic() + QUIET, false) {
+            tracing::warn!(%repository, %digest, "too many images are incomplete: this one stays so until its next pull");
+        }
+        self.publish_outage_metrics();
+        self.outage.wake.notify_one();
+    }
+
+    pub(super) async fn load_completions(&self) -> Result<(), MetaError> {
+        let stored = self.store.meta().locals(PREFIX.into()).await?;
+        let mut queue = locked(&self.outage.queue);
+        for image in stored.iter().filter_map(|(_, value)| serde_json::from_slice(value).ok()) {
+            queue.add(image, Duration::ZERO, true);
+        }
+        Ok(())
+    }
+
+    /// Starts the attempts that are due, and returns whether the queue has entries.
+    pub(super) fn start_due_completions(&self) -> bool {
+        let mut queue = locked(&self.outage.queue);
+        while let Some(image) = queue.take(self.clock.monotonic()) {
+            let this = self.clone();
+            self.scope.spawn("completion of a pulled image", async move {
+                tokio::select! {
+                    () = Box::pin(this.run_completion(image)) => {}
+                    () = this.scope.stopping() => {}
+                }
+            });
+        }
+        !queue.0.is_empty()
+    }
+
+    async fn run_completion(&self, image: Completion) {
+        let (this, own) = (self.clone(), image.clone());
+        // In a task of its own, so that a panic does not leave the entry running.
+        let attempt = self.scope.run("attempt to complete an image", async move {
+            tokio::select! {
+                attempt = Box::pin(this.attempt_completion(&own)) => attempt.map_err(|error| error.to_string()),
+                () = this.scope.stopping() => Ok(Attempt::Busy),
+            }
+        });
+        let attempt = attempt.await.unwrap_or_else(|lost| Err(lost.to_string())).unwrap_or_else(Attempt::Failed);
+        let is_done = matches!(attempt, Attempt::Done);
+        let was_stored = locked(&self.outage.queue).settle(&image.key(), attempt, self.clock.monotonic());
+        if was_stored && let Err(error) = self.store.meta().put_locals(vec![(image.stored_name(), None)]).await {
+            tracing::debug!(%error, "a completed image is checked once more after a restart");
+        }
+        if is_done {
+            self.review_fallbacks(Some(&image.repository)).await;
+        }
+    }
+
+    async fn attempt_completion(&self, image: &Completion) -> Result<Attempt, ShelfError> {
+        let Completion { repository: name, digest, platforms, .. } = image;
+        let parts = self.pull_parts(name, *digest, platforms).await?;
+        if parts.missing().next().is_none() || !self.is_still_wanted(image, &parts).await? {
+            return Ok(Attempt::Done);
+        } else if parts.missing().any(|part| self.fetch.is_downloading(&part.digest)) {
+            return Ok(Attempt::Busy);
+        }
+        let is_new = |entry: &mut Entry| !std::mem::replace(&mut entry.is_stored, true);
+        if locked(&self.outage.queue).0.get_mut(&image.key()).is_some_and(is_new) {
+            let row = (image.stored_name(), serde_json::to_vec(image).ok());
+            self.store.meta().put_locals(vec![row]).await.map_err(InternalFault::from)?;
+        }
+        let Some(cache) = self.mirror.place(name) else {
+            let brought = self.bring_pulled_image(name, *digest, platforms).await;
+            return Ok(brought.map_or_else(Attempt::Failed, |()| Attempt::Done));
+        };
+        let cache = cache.for_look();
+        let parts = self.fetch_manifests(name, Some(&cache), *digest, platforms).await?;
+        if parts.parts.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.mirror.capacity(&cache) {
+            tracing::warn!(repository = %name, %digest, "an image is larger than its cache, and stays incomplete");
+            return Ok(Attempt::Done);
+        }
+        for part in parts.missing() {
+            match self.mirror.fetch_blob(&cache, &part.digest).await {
+                Ok(_) => {}
+                Err(MirrorError::Absent(_) | MirrorError::NotTaken(_) | MirrorError::Pinned) => {
+                    return Ok(Attempt::Done);
+                }
+                Err(error) => return Ok(Attempt::Failed(error.summary())),
+            }
+        }
+        Ok(Attempt::Done)
+    }
+
+    async fn is_still_wanted(&self, image: &Completion, parts: &ImageParts) -> Result<bool, ShelfError> {
+        let name = &image.repository;
+        let is_current = match &image.tag {
+            Some(tag) => self.newest_version(name, tag).await? == Some(image.digest),
+            // Otherwise it was evicted or deleted since the pull.
+            None => parts.parts.first().is_some_and(|manifest| manifest.is_here),
+        };
+        Ok(is_current
+            && self.now().since(image.since) < GIVE_UP
+            && self.keeps_name(image.scope, &name.project()).await?
+            && self.is_switched_on(name, COMPLETE_PULLS)
+            && self.check_region(name).is_ok()
+            && !self.is_denied(&image.digest))
+    }
+
+    /// Fetches the manifests of an image that are not here, and returns its parts.
+    pub(super) async fn fetch_manifests(
+        &self,
+        name: &RepositoryName,
+        cache: Option<&ProxiedRepository>,
+        digest: Digest,
+        platforms: &BTreeSet<String>,
+    ) -> Result<ImageParts, ShelfError> {
+        for _ in 0..MAX_DEPTH {
+            let parts = self.pull_parts(name, digest, platforms).await?;
+            if parts.is_known() {
+                return Ok(parts);
+            }
+            for manifest in parts.missing().filter(|part| part.is_manifest).map(|part| part.digest) {
+                match cache {
+                    Some(cache) => {
+                        let fetched = self.mirror.manifest(cache, &Reference::Digest(manifest), false).await;
+                        drop(fetched.map_err(ManifestError::from)?);
+                    }
+                    None => drop(self.fetch.manifest(name, &manifest).await.map_err(ManifestError::from)?),
+                }
+            }
+        }
+        Err(crate::registry::remote::manifests_unavailable().into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn image(project: u8, number: usize) -> Completion {
+        let (repository, digest) = ("p/app".parse().unwrap(), Digest::sha256(&number.to_be_bytes()));
+        let (scope, platforms) = (ScopeId([project; 32]), BTreeSet::new());
+        Completion { scope, repository, digest, platforms, tag: None, since: Timestamp(0) }
+    }
+
+    #[test]
+    fn one_project_neither_fills_the_queue_nor_holds_up_another() {
+        let (mut queue, now) = (CompletionQueue::default(), Duration::ZERO);
+        assert_eq!((0..2 * MAX_EACH).filter(|n| queue.add(image(1, *n), now, false)).count(), MAX_EACH);
+        assert!(queue.add(image(2, 0), now, false));
+        let running: Vec<_> = std::iter::from_fn(|| queue.take(now)).collect();
+        assert_eq!(running.iter().map(|image| image.scope.0[0]).collect::<Vec<_>>(), [1, 2]);
+        queue.settle(&running[1].key(), Attempt::Failed("offline".into()), now);
+        assert!(queue.take(now).is_none() && queue.take(FIRST_PAUSE).is_some());
+    }
+}

@@ -1,0 +1,63 @@
+//! The state of a tag's image on this site's disk, for `why pull`. No state.
+
+use std::collections::BTreeSet;
+
+use protocol::{Digest, RepositoryName, Tag};
+
+use super::locked;
+use crate::mesh::{period, some};
+use crate::policy::{Permission, ProjectPermit, Resource, Verb};
+use crate::registry::placement::ANY_PLATFORM;
+use crate::registry::shelf::proven;
+use crate::registry::{Registry, ShelfError};
+
+/// The newest version of a tag at this site, for the platforms that pull here.
+#[derive(Clone, Debug, Default)]
+pub struct LocalImage {
+    /// Whether a client that starts empty can pull it without the uplink.
+    pub is_whole: bool,
+    /// The number of its manifests and blobs that are known, and of those that are not here.
+    pub parts: (usize, usize),
+    /// The platforms for which it is whole, as a list; empty for an image without an index.
+    pub platforms: String,
+    /// The version that is served while the newest can't be fetched.
+    pub fallback: Option<Digest>,
+    /// Sentences about the fallback and about platforms without an image.
+    pub notes: Vec<String>,
+}
+
+impl Registry {
+    /// The work of comparing a tag's versions with the disk. It may take long, so the caller chooses where it runs.
+    pub fn local_image(
+        &self,
+        permit: &ProjectPermit,
+        name: RepositoryName,
+        tag: Tag,
+    ) -> impl Future<Output = Result<LocalImage, ShelfError>> + Send + use<> {
+        let (this, proof) = (self.clone(), proven(permit, Permission::new(Resource::Repository, Verb::Pull), &name));
+        async move {
+            proof?;
+            let Some(newest) = this.newest_version(&name, &tag).await? else { return Ok(LocalImage::default()) };
+            let image = this.pull_parts(&name, newest, &this.platforms_here(&name).await?).await?;
+            let mut listed = this.pull_parts_by_platform(&name, newest, &BTreeSet::new()).await?;
+            listed.retain(|platform, image| platform != ANY_PLATFORM && image.is_whole() && image.unpushed.is_empty());
+            let mut notes = Vec::from_iter(image.platform_warning().map(|warning| format!("warning: {warning}")));
+            let fallback = this.fallback_for(&name, &tag, newest).await?.map(|fallback| fallback.digest);
+            let since = locked(&this.outage.stale).get(&(this.canonical_name(&name), tag)).map(|stale| stale.since);
+            notes.extend(fallback.map(|digest| match since {
+                Some(since) => {
+                    let time = period(this.now().since(since).as_secs());
+                    format!("the tag is stale: pulls have got the earlier version {digest} for {time}, with a warning")
+                }
+                None => format!("if that fails, the earlier version {digest} is served, with a warning"),
+            }));
+            Ok(LocalImage {
+                is_whole: image.is_whole(),
+                parts: (image.parts.len(), image.missing().count()),
+                platforms: some(listed.keys().map(String::as_str)),
+                fallback,
+                notes,
+            })
+        }
+    }
+}

@@ -1,0 +1,375 @@
+//! Serves the newest version of a tag that is whole here, while the tag's newest version can't be had whole.
+//!
+//! The versions come from the tag's records, or from the cache's index. So every way in which an image arrives counts, and
+//! nothing is written for it.
+
+use std::collections::BTreeSet;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::selection::attachment_subject;
+use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
+use wire::images::StaleTag;
+
+use super::completion::Completion;
+use super::locked;
+use super::settled::Unsettled;
+use crate::fetch::FetchError;
+use crate::policy::{Permit, PullRight};
+use crate::registry::metadata::{COMPLETE_PULLS, TAG_FALLBACK};
+use crate::registry::mirror::{MirrorError, ProxiedRepository, Served};
+use crate::registry::placement::ANY_PLATFORM;
+use crate::registry::{InternalFault, ManifestError, Registry, ShelfError};
+
+/// How long a pull waits to learn whether the newest version can be had. It allows for a satellite link.
+const PATIENCE: Duration = Duration::from_secs(8);
+
+/// The same at a site without any link, and for a tag that was stale at its last pull.
+const SHORT_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Versions of a tag that are searched.
+const MAX_VERSIONS: usize = 1000;
+
+/// Further versions that are searched for more platforms, once one is whole for some.
+const MAX_PARTIAL: usize = 8;
+
+/// Most stale tags that are remembered for the status.
+const MAX_STALE: usize = 10_000;
+
+/// An earlier version of a tag that is whole here.
+#[derive(Clone, Debug)]
+pub(in crate::registry) struct Fallback {
+    pub(in crate::registry) digest: Digest,
+    /// The platforms for which the newest version has to be whole to replace it; none means all.
+    platforms: BTreeSet<String>,
+}
+
+/// The manifest with which a tag is answered.
+pub(in crate::registry) enum TagAnswer {
+    /// The newest version, before any gate.
+    Newest(Served),
+    /// An earlier version, which has passed the gates.
+    Earlier(Served),
+}
+
+/// A client's request for a tag.
+struct TagRequest<'a, Reserve> {
+    permit: &'a Permit<PullRight>,
+    tag: &'a Tag,
+    id: &'a Arc<str>,
+    reserve: &'a Reserve,
+}
+
+/// Whether an error says that the newest version can't be had, and not that it is gone or forbidden.
+const fn is_unavailable(error: &ManifestError) -> bool {
+    matches!(
+        error,
+        // Also the answer when the tag is alive and no site has its manifest.
+        ManifestError::Unknown
+            | ManifestError::Fetch(FetchError::Unreachable(_) | FetchError::Wrong(_) | FetchError::Unkept(_))
+            | ManifestError::Mirror(
+                MirrorError::Upstream(_) | MirrorError::Broken(_) | MirrorError::Here(_) | MirrorError::Pinned
+            )
+    )
+}
+
+impl Registry {
+    /// Answers a client's request for a tag. `newest` reads its newest version.
+    pub(in crate::registry) async fn answer_tag<Share>(
+        &self,
+        (permit, tag, id): (&Permit<PullRight>, &Tag, &Arc<str>),
+        newest: Pin<&mut impl Future<Output = Result<Served, ManifestError>>>,
+        reserve: &impl Fn(u64) -> Option<Share>,
+    ) -> Result<TagAnswer, ManifestError> {
+        let request = TagRequest { permit, tag, id, reserve };
+        let newest = tokio::select! {
+            biased;
+            newest = newest => newest,
+            earlier = async { Box::pin(self.fall_back_when_slow(&request)).await } => return Ok(TagAnswer::Earlier(earlier)),
+        };
+        let unsettled = match &newest {
+            Ok(served) => self.outage.settled.miss((permit.repository(), tag, served.digest())),
+            Err(_) => None,
+        };
+        let earlier = match (&newest, unsettled) {
+            (Ok(served), Some(key)) => Box::pin(self.fall_back_when_incomplete(&request, served, key)).await,
+            (Err(error), _) if is_unavailable(error) => Box::pin(self.fall_back(&request)).await,
+            (Ok(_) | Err(_), _) => None,
+        };
+        earlier.map_or_else(|| newest.map(TagAnswer::Newest), |earlier| Ok(TagAnswer::Earlier(earlier)))
+    }
+
+    /// The fallback, once the newest manifest is overdue. Without one it never returns.
+    async fn fall_back_when_slow<Share>(&self, request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>) -> Served {
+        self.clock.sleep(SHORT_PATIENCE).await;
+        self.clock.sleep(self.patience(request.permit.repository(), request.tag).await - SHORT_PATIENCE).await;
+        match self.fall_back(request).await {
+            Some(earlier) => earlier,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// The fallback, if the newest manifest is known and its other parts can't be had.
+    async fn fall_back_when_incomplete<Share>(
+        &self,
+        request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
+        served: &Served,
+        key: Unsettled,
+    ) -> Option<Served> {
+        let (name, tag, newest) = (request.permit.repository(), request.tag, served.digest());
+        let fallback = logged(name, self.fallback_for(name, tag, newest).await)?;
+        // A warning says that the upstream has just failed to confirm the tag.
+        match fallback {
+            Some(fallback) if served.warning.is_some() || !self.can_fetch(request, newest, &fallback).await => {
+                return self.serve_fallback(request, newest, fallback).await;
+            }
+            Some(_) => {}
+            None => self.outage.settled.insert(key),
+        }
+        if locked(&self.outage.stale).remove(&(self.canonical_name(name), tag.clone())).is_some() {
+            self.publish_outage_metrics();
+        }
+        None
+    }
+
+    /// The fallback for the version that the tag is known to have.
+    async fn fall_back<Share>(&self, request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>) -> Option<Served> {
+        let (newest, fallback) = self.current_fallback(request.permit.repository(), request.tag).await?;
+        self.serve_fallback(request, newest, fallback).await
+    }
+
+    async fn current_fallback(&self, name: &RepositoryName, tag: &Tag) -> Option<(Digest, Fallback)> {
+        let newest = logged(name, self.newest_version(name, tag).await)??;
+        Some((newest, logged(name, self.fallback_for(name, tag, newest).await)??))
+    }
+
+    /// Reads the earlier version and reports that it is served; `None` if a gate or a denial refuses it.
+    async fn serve_fallback<Share>(
+        &self,
+        request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
+        newest: Digest,
+        Fallback { digest, platforms }: Fallback,
+    ) -> Option<Served> {
+        let TagRequest { permit, tag, id, reserve } = *request;
+        let mut served =
+            self.read_manifest_in(permit, self.proxied_for(permit), &Reference::Digest(digest), false).await.ok()?;
+        self.admit_manifest(permit, &mut served, reserve).await.ok().filter(|has_memory| *has_memory)?;
+        served.warning =
+            Some(format!("the tag's newest version {newest} can't be fetched: serving an earlier version"));
+
+        let (repository, since) = (self.canonical_name(permit.repository()), self.now());
+        self.remember_stale((&repository, tag), digest, newest, since);
+        self.audit_fallback(permit, tag, (digest, newest), id);
+        if let Some(metrics) = self.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
+            metrics.outage.fallbacks.inc();
+        }
+        if let Some(scope) = permit.project().filter(|_| self.is_switched_on(&repository, COMPLETE_PULLS)) {
+            self.request_completion(Completion {
+                scope,
+                repository,
+                digest: newest,
+                platforms,
+                tag: Some(tag.clone()),
+                since,
+            });
+        }
+        self.publish_outage_metrics();
+        Some(served)
+    }
+
+    fn remember_stale(&self, (name, tag): (&RepositoryName, &Tag), served: Digest, newest: Digest, now: Timestamp) {
+        let (key, mut stale) = ((name.clone(), tag.clone()), locked(&self.outage.stale));
+        let since = stale.get(&key).map(|known| known.since);
+        if since.is_none() && stale.len() >= MAX_STALE {
+            return;
+        } else if since.is_none() {
+            tracing::warn!(repository = %name, %tag, %served, %newest, "a tag is served at an earlier version");
+        }
+        stale.insert(key, StaleTag { image: format!("{name}:{tag}"), served, newest, since: since.unwrap_or(now) });
+    }
+
+    async fn patience(&self, name: &RepositoryName, tag: &Tag) -> Duration {
+        let was_stale = locked(&self.outage.stale).contains_key(&(self.canonical_name(name), tag.clone()));
+        let is_alone = match self.mesh.member().filter(|_| self.mirror.place(name).is_none()) {
+            Some(member) => member.picture().await.is_none_or(|picture| picture.alone.is_some()),
+            None => false,
+        };
+        if was_stale || is_alone { SHORT_PATIENCE } else { PATIENCE }
+    }
+
+    /// Whether a source confirms in time that it has what the newest version lacks here. It downloads only manifests.
+    async fn can_fetch<Reserve>(&self, request: &TagRequest<'_, Reserve>, newest: Digest, fallback: &Fallback) -> bool {
+        if self.upkeep.is_refusing_uploads() || self.store.health().read_only().is_some() {
+            return false;
+        }
+        let name = request.permit.repository();
+        let probe = || {
+            let (this, name, platforms) = (self.clone(), name.clone(), fallback.platforms.clone());
+            let cache = self.proxied_for(request.permit).map(ProxiedRepository::for_look);
+            async move {
+                tokio::select! {
+                    found = Box::pin(this.probe(&name, cache.as_ref(), newest, &platforms)) => found,
+                    () = this.clock.sleep(PATIENCE) => false,
+                }
+            }
+        };
+        let patience = self.patience(name, request.tag).await;
+        tokio::select! {
+            found = self.outage.probes.ask(&self.scope, (name.clone(), newest), probe) => found.unwrap_or(false),
+            () = self.clock.sleep(patience) => false,
+        }
+    }
+
+    async fn probe(
+        &self,
+        name: &RepositoryName,
+        cache: Option<&ProxiedRepository>,
+        image: Digest,
+        platforms: &BTreeSet<String>,
+    ) -> bool {
+        let Ok(parts) = self.fetch_manifests(name, cache, image, platforms).await else { return false };
+        let blobs: Vec<_> = parts.missing().map(|part| part.digest).collect();
+        match (cache, blobs.last()) {
+            (_, None) => true,
+            // A registry keeps the blobs of its manifests, so one request tells whether its storage can be reached.
+            (Some(cache), Some(blob)) => matches!(self.mirror.size_there(cache, blob).await, Ok(Some(_))),
+            (None, Some(_)) => self.fetch.are_available(name, blobs).await,
+        }
+    }
+
+    /// Whether a tag may be served at an earlier version at all.
+    pub(in crate::registry) fn may_fall_back(&self, name: &RepositoryName, tag: &Tag) -> bool {
+        attachment_subject(tag.as_str()).is_none()
+            && self.is_switched_on(name, TAG_FALLBACK)
+            && self.immutable_tags(name).rule_for(name, tag.as_str()).is_none()
+    }
+
+    /// The newest earlier version of a tag that is whole here for a platform for which `newest` is not, and for all for
+    /// which it is.
+    pub(in crate::registry) async fn fallback_for(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        newest: Digest,
+    ) -> Result<Option<Fallback>, ShelfError> {
+        let (meta, reference) = (self.store.meta(), Reference::Tag(tag.clone()));
+        let is_pushed = meta.artifact(name, &reference).await.map_err(InternalFault::from)?.is_some();
+        let cached = self.mirror.place(name).filter(|_| !is_pushed).map(|cache| self.mirror.versions(&cache, tag));
+        let has_moved = match &cached {
+            Some(versions) => versions.iter().any(|digest| *digest != newest),
+            None => meta.tag_history(name, tag, 2).await.map_err(InternalFault::from)?.len() > 1,
+        };
+        if !has_moved || !self.may_fall_back(name, tag) {
+            return Ok(None);
+        }
+        let platforms = self.platforms_here(name).await?;
+        if self.pull_parts(name, newest, &platforms).await?.missing().next().is_none() {
+            return Ok(None);
+        }
+        let mut versions = match cached {
+            Some(versions) => versions,
+            None => self.valid_versions(name, tag).await?.into_iter().map(|(digest, _)| digest).collect(),
+        };
+        versions.retain(|digest| *digest != newest);
+        Box::pin(self.best_version(name, newest, versions, platforms)).await
+    }
+
+    async fn best_version(
+        &self,
+        name: &RepositoryName,
+        newest: Digest,
+        earlier: Vec<Digest>,
+        mut platforms: BTreeSet<String>,
+    ) -> Result<Option<Fallback>, ShelfError> {
+        // The platforms for which the best version so far is whole, and those for which it lacks parts.
+        let (mut best, mut state, mut compared) = (None, None::<(BTreeSet<String>, BTreeSet<String>)>, 0);
+        for digest in earlier {
+            let found = self.pull_parts_by_platform(name, digest, &platforms).await?;
+            let is_whole = |(_, image): &(String, crate::registry::placement::ImageParts)| {
+                image.is_whole() && image.unpushed.is_empty()
+            };
+            let whole: BTreeSet<_> = found.into_iter().filter(is_whole).map(|(platform, _)| platform).collect();
+            // An index that names a deleted manifest keeps it readable.
+            let deleted = self.store.meta().deleted_manifest(name, &digest).await.map_err(InternalFault::from)?;
+            if whole.is_empty() || deleted.is_some() {
+                continue;
+            }
+            if platforms.is_empty() {
+                platforms.clone_from(&whole);
+            }
+            let (served, lacking) = match &mut state {
+                Some(state) => state,
+                None => {
+                    let mut found = self.pull_parts_by_platform(name, newest, &platforms).await?;
+                    let lacking = found.extract_if(.., |_, image| image.missing().next().is_some());
+                    let lacking = lacking.map(|(platform, _)| platform).collect();
+                    found.retain(|_, image| image.is_whole());
+                    state.insert((found.into_keys().collect(), lacking))
+                }
+            };
+            if whole.is_superset(served) && !whole.is_disjoint(lacking) {
+                lacking.retain(|platform| !whole.contains(platform));
+                let platforms = whole.iter().filter(|platform| *platform != ANY_PLATFORM).cloned().collect();
+                (best, *served) = (Some(Fallback { digest, platforms }), whole);
+            }
+            compared += 1;
+            if lacking.is_empty() || compared >= MAX_PARTIAL {
+                break;
+            }
+        }
+        Ok(best)
+    }
+
+    /// The digest that a tag has by the records, or by the upstream's last answer.
+    pub(super) async fn newest_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ShelfError> {
+        let pushed =
+            self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await.map_err(InternalFault::from)?;
+        match self.mirror.place(name).filter(|_| pushed.is_none()) {
+            Some(cache) => Ok(self.mirror.newest(&cache, tag).await.map_err(ManifestError::from)?),
+            None => Ok(pushed.map(|view| view.digest)),
+        }
+    }
+
+    /// The digests that a pushed tag has had since it was last deleted, newest first, each with its time. Void records
+    /// are left out.
+    pub(in crate::registry) async fn valid_versions(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+    ) -> Result<Vec<(Digest, Timestamp)>, InternalFault> {
+        let (history, mut seen) = (self.store.meta().tag_history(name, tag, MAX_VERSIONS).await?, BTreeSet::new());
+        let valid = history.into_iter().filter(|version| !version.is_void);
+        Ok(valid.map_while(|it| Some((it.digest?, it.at))).filter(|(digest, _)| seen.insert(*digest)).collect())
+    }
+
+    /// Forgets the stale tags, and the caches' earlier versions, that are no longer needed: in one repository, or in all.
+    pub(super) async fn review_fallbacks(&self, only: Option<&RepositoryName>) {
+        self.outage.settled.clear();
+        let is_meant = |name: &RepositoryName| only.is_none_or(|only| only == name);
+        let stale: Vec<_> = locked(&self.outage.stale).keys().filter(|(name, _)| is_meant(name)).cloned().collect();
+        for key in stale {
+            if self.current_fallback(&key.0, &key.1).await.is_none() {
+                locked(&self.outage.stale).remove(&key);
+            }
+        }
+        for moved in self.mirror.moved_tags().into_iter().filter(|(_, name, _)| is_meant(name)) {
+            let (scope, name, tag) = &moved;
+            let versions = || self.mirror.place(name).map(|it| self.mirror.versions(&it, tag)).unwrap_or_default();
+            let before = versions();
+            // A version that is being completed may yet become the fallback.
+            let is_queued = before.iter().skip(1).any(|it| locked(&self.outage.queue).contains(*scope, name, *it));
+            let Some(Some(newest)) = logged(name, self.newest_version(name, tag).await) else { continue };
+            let Some(fallback) = logged(name, self.fallback_for(name, tag, newest).await) else { continue };
+            if (fallback.is_some() || !is_queued) && versions() == before {
+                self.mirror.forget_versions(&moved, fallback.map(|it| it.digest));
+            }
+        }
+        self.publish_outage_metrics();
+    }
+}
+
+/// A failure to look for a fallback must not fail the pull.
+fn logged<T>(name: &RepositoryName, result: Result<T, ShelfError>) -> Option<T> {
+    result.inspect_err(|error| tracing::debug!(repository = %name, %error, "a tag's versions can't be compared")).ok()
+}

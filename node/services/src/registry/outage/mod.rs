@@ -1,0 +1,105 @@
+//! Keeps images pullable through an outage, for the mesh and for proxy caches.
+//!
+//! - `fallback`: while the newest version of a tag can't be had whole, the site serves the newest one that is whole here.
+//! - `watch` and `completion`: runtimes fetch only the layers that they lack, so the site fetches the others.
+//! - `platforms`: "whole" depends on the platform, so the site remembers which ones pull each repository.
+//!
+//! State: [`OutageState`]. The completion queue and the platforms are stored; the rest is worked out again after a restart.
+
+mod completion;
+mod explain;
+mod fallback;
+mod platforms;
+mod settled;
+mod watch;
+
+use std::collections::BTreeMap;
+use std::sync::{MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ground::cost::Mutex;
+use protocol::{Digest, RepositoryName, Tag};
+use tokio::sync::Notify;
+use wire::images::{OutageStatus, StaleTag};
+
+use super::Registry;
+use super::mirror::Flights;
+pub use explain::LocalImage;
+pub(super) use fallback::TagAnswer;
+
+/// Between two reviews of stale tags and of the caches' earlier versions. A remembered result is at most this old.
+const REVIEW: Duration = Duration::from_secs(30);
+
+/// Between two looks at the completion queue while it has entries.
+const TICK: Duration = Duration::from_millis(250);
+
+/// Tags, and images, that a status names.
+const MAX_SHOWN: usize = 10;
+
+/// The state of this module in one registry.
+#[derive(Debug, Default)]
+pub(super) struct OutageState {
+    /// Tags that need no fallback, and manifests that need no watch.
+    settled: settled::SettledSet,
+    /// Checks in flight of whether an image can be fetched.
+    probes: Flights<(RepositoryName, Digest), bool>,
+    stale: Mutex<BTreeMap<(RepositoryName, Tag), StaleTag>>,
+    watches: watch::PullWatches,
+    queue: Mutex<completion::CompletionQueue>,
+    wake: Notify,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Registry {
+    /// Completes pulled images and reviews fallbacks, for as long as the node runs.
+    pub async fn keep_images_whole(&self) {
+        if let Err(error) = self.load_completions().await.and(self.forget_old_platforms().await) {
+            tracing::warn!(%error, "the list of incomplete images can't be read");
+        }
+        let mut next_review = self.clock.monotonic() + REVIEW;
+        loop {
+            let has_entries = self.start_due_completions();
+            self.publish_outage_metrics();
+            if self.clock.monotonic() >= next_review {
+                self.expire_watches();
+                Box::pin(self.review_fallbacks(None)).await;
+                next_review = self.clock.monotonic() + REVIEW;
+            }
+            tokio::select! {
+                () = self.outage.wake.notified() => self.clock.sleep(TICK).await,
+                () = self.clock.sleep(if has_entries { TICK } else { next_review.saturating_sub(self.clock.monotonic()) }) => {}
+            }
+        }
+    }
+
+    /// Stale tags and incomplete images. They name private repositories, so only administrators see them.
+    pub(super) fn outage_status(&self) -> OutageStatus {
+        let (incomplete_images, incomplete) = locked(&self.outage.queue).status(MAX_SHOWN);
+        let stale = locked(&self.outage.stale);
+        let (stale_tags, stale) = (stale.len() as u64, stale.values().take(MAX_SHOWN).cloned().collect());
+        OutageStatus { stale_tags, stale, incomplete_images, incomplete }
+    }
+
+    fn publish_outage_metrics(&self) {
+        if let Some(metrics) = self.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
+            metrics.outage.stale_tags.set(locked(&self.outage.stale).len() as u64);
+            metrics.outage.incomplete_images.set(locked(&self.outage.queue).status(0).0);
+        }
+    }
+
+    /// Whether a switch of the repository's project is on, as it is by default.
+    fn is_switched_on(&self, name: &RepositoryName, switch: &str) -> bool {
+        self.directory.read(|book| {
+            let project = book.project(&name.project());
+            project.is_some_and(|project| project.settings.metadata.get(switch).is_none_or(|value| value != "false"))
+        })
+    }
+
+    /// The name under which a repository is remembered. An image of Docker Hub has two.
+    fn canonical_name(&self, name: &RepositoryName) -> RepositoryName {
+        self.mirror.place(name).map_or_else(|| name.clone(), |cache| cache.repository)
+    }
+}

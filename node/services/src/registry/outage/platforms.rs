@@ -1,0 +1,96 @@
+//! The platforms for which a repository has to be whole at this site.
+//!
+//! State: one local value for each repository and platform, with the day of its last pull.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use protocol::{Digest, RepositoryName, Timestamp};
+use storage::meta::MetaError;
+
+use crate::registry::placement::MAX_PLATFORMS;
+use crate::registry::{InternalFault, Registry, ShelfError};
+
+const PREFIX: &str = "pulled-platform ";
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// A platform is in use until the repository has been pulled for this long without it.
+const IN_USE: Duration = DAY.saturating_mul(30);
+
+/// The values of a repository that nobody pulls are removed after this time.
+const FORGOTTEN: Duration = DAY.saturating_mul(400);
+
+/// Indexes of a manifest that are searched for its platform.
+const MAX_PARENTS: usize = 4;
+
+fn read_time(value: &[u8]) -> Timestamp {
+    Timestamp(value.try_into().map_or(0, u64::from_be_bytes))
+}
+
+impl Registry {
+    /// The platforms that clients pull here, and those that policies or the cache's settings name. None: not known.
+    pub(super) async fn platforms_here(&self, name: &RepositoryName) -> Result<BTreeSet<String>, ShelfError> {
+        let mut platforms = BTreeSet::new();
+        if let Some(cache) = self.mirror.place(name) {
+            platforms.extend(cache.proxied.platforms.iter().cloned());
+        } else if !self.placement_rules().is_empty()
+            && let Some(project) = self.directory.read(|book| book.project(&name.project()).cloned())
+        {
+            let view = self.placement_view().await;
+            let rules = view.rules_at(view.me(), &project, name.path());
+            platforms.extend(rules.iter().flat_map(|rule| &rule.policy().platforms).cloned());
+        }
+        let pulled = self.pulled_platforms(name).await.map_err(InternalFault::from)?;
+        let last = pulled.iter().map(|(_, at)| *at).max().unwrap_or_default();
+        platforms.extend(pulled.into_iter().filter(|(_, at)| last.since(*at) < IN_USE).map(|(platform, _)| platform));
+        Ok(platforms.into_iter().take(MAX_PLATFORMS).collect())
+    }
+
+    /// Notes that a client fetched a manifest, if that is the child of an index. It writes once a day at most.
+    pub(super) async fn note_platform(&self, name: &RepositoryName, child: &Digest) -> Result<(), ShelfError> {
+        let parents = match self.mirror.place(name) {
+            Some(cache) => self.mirror.naming(&cache, child, MAX_PARENTS),
+            None => self.store.meta().parents_of(name, child, MAX_PARENTS).await.map_err(InternalFault::from)?,
+        };
+        let mut platform = None;
+        for parent in parents {
+            if platform.is_none() {
+                platform = self.platforms_in(name, &parent).await?.into_iter().find(|(_, digest)| digest == child);
+            }
+        }
+        let Some(((platform, _), prefix)) = platform.zip(self.platform_prefix(name)) else { return Ok(()) };
+        let (mut pulled, now) = (self.pulled_platforms(name).await.map_err(InternalFault::from)?, self.now());
+        if pulled.iter().any(|(known, at)| *known == platform && now.since(*at) < DAY) {
+            return Ok(());
+        }
+        pulled.retain(|(known, _)| *known != platform);
+        pulled.sort_by_key(|(_, at)| std::cmp::Reverse(*at));
+        let surplus = pulled.into_iter().skip(MAX_PLATFORMS - 1).map(|(old, _)| (format!("{prefix}{old}"), None));
+        let values = surplus.chain([(format!("{prefix}{platform}"), Some(now.0.to_be_bytes().to_vec()))]).collect();
+        let store = std::sync::Arc::clone(&self.store);
+        self.scope.spawn("platform of a pull", async move {
+            if let Err(error) = store.meta().put_locals(values).await {
+                tracing::debug!(%error, "the platform of a pull could not be stored");
+            }
+        });
+        Ok(())
+    }
+
+    pub(super) async fn forget_old_platforms(&self) -> Result<(), MetaError> {
+        let (meta, now) = (self.store.meta(), self.now());
+        let old = meta.locals(PREFIX.into()).await?.into_iter().filter(|(_, at)| now.since(read_time(at)) > FORGOTTEN);
+        let old: Vec<_> = old.map(|(rest, _)| (format!("{PREFIX}{rest}"), None)).collect();
+        if old.is_empty() { Ok(()) } else { meta.put_locals(old).await }
+    }
+
+    async fn pulled_platforms(&self, name: &RepositoryName) -> Result<Vec<(String, Timestamp)>, MetaError> {
+        let Some(prefix) = self.platform_prefix(name) else { return Ok(Vec::new()) };
+        Ok(self.store.meta().locals(prefix).await?.into_iter().map(|(it, at)| (it, read_time(&at))).collect())
+    }
+
+    fn platform_prefix(&self, name: &RepositoryName) -> Option<String> {
+        let scope = self.directory.read(|book| Some(book.project(&name.project())?.scope))?;
+        Some(format!("{PREFIX}{scope} {} ", self.canonical_name(name)))
+    }
+}

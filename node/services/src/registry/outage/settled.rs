@@ -1,0 +1,62 @@
+//! A set that a pull can consult without a lock or an allocation. It may forget a member at any time.
+
+use std::hash::{BuildHasher as _, Hash, RandomState};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+const SLOTS: usize = 1 << 15;
+
+/// A table of keyed 64-bit hashes, in which a new member replaces the one in its slot.
+#[derive(Debug)]
+pub(super) struct SettledSet {
+    hasher: RandomState,
+    /// Part of every hash, so that raising it empties the set.
+    epoch: AtomicU64,
+    slots: Box<[AtomicU64]>,
+}
+
+/// A key that was not found. Inserting it has no effect if the set was cleared meanwhile.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Unsettled(u64);
+
+impl Default for SettledSet {
+    fn default() -> Self {
+        let slots = std::iter::repeat_with(AtomicU64::default).take(SLOTS).collect();
+        Self { hasher: RandomState::new(), epoch: AtomicU64::default(), slots }
+    }
+}
+
+impl SettledSet {
+    /// `None` if the key is in the set.
+    pub(super) fn miss(&self, key: impl Hash) -> Option<Unsettled> {
+        let hash = self.hasher.hash_one((self.epoch.load(Ordering::Relaxed), key));
+        (self.slot(hash).load(Ordering::Relaxed) != hash).then_some(Unsettled(hash))
+    }
+
+    pub(super) fn insert(&self, Unsettled(hash): Unsettled) {
+        self.slot(hash).store(hash, Ordering::Relaxed);
+    }
+
+    pub(super) fn clear(&self) {
+        self.epoch.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn slot(&self, hash: u64) -> &AtomicU64 {
+        &self.slots[(hash % SLOTS as u64) as usize]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_result_from_before_a_clear_is_not_remembered() {
+        let set = SettledSet::default();
+        let key = set.miss("tag").unwrap();
+        set.insert(key);
+        assert!(set.miss("tag").is_none() && set.miss("other").is_some());
+        set.clear();
+        set.insert(key);
+        assert!(set.miss("tag").is_some());
+    }
+}

@@ -1,0 +1,132 @@
+//! Notices a pull of an image that is not whole here: a client fetches its manifest, and then one of its blobs. A tool that
+//! only reads manifests starts no download.
+//!
+//! State: [`PullWatches`], in memory.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use ground::cost::Mutex;
+use protocol::{Digest, RepositoryName};
+
+use super::completion::Completion;
+use super::locked;
+use super::settled::Unsettled;
+use crate::policy::{Permit, PullRight};
+use crate::registry::metadata::COMPLETE_PULLS;
+use crate::registry::{Registry, ShelfError};
+
+/// The longest time from a manifest to its first blob.
+const WATCHED_FOR: Duration = Duration::from_secs(600);
+
+const MAX_WATCHES: usize = 1024;
+
+/// The blobs of a manifest that are watched. The first is its configuration, which every runtime fetches.
+const MAX_BLOBS: usize = 256;
+
+/// A manifest that one client has fetched.
+#[derive(Debug)]
+struct Watch {
+    /// A hash of the account, the address and the repository.
+    client: u64,
+    manifest: Digest,
+    /// Hashes of the digests.
+    blobs: Vec<u64>,
+    since: Duration,
+}
+
+/// The manifests of incomplete images that clients fetched lately, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct PullWatches {
+    hasher: RandomState,
+    /// Spares requests for blobs the lock while nothing is watched.
+    has_any: AtomicBool,
+    watches: Mutex<VecDeque<Watch>>,
+}
+
+impl PullWatches {
+    fn client(&self, permit: &Permit<PullRight>) -> u64 {
+        self.hasher.hash_one((&permit.actor().name, permit.actor().via.address, permit.repository()))
+    }
+}
+
+impl Registry {
+    /// Notes that a client has fetched a manifest. The future is `None` in the usual case that there is nothing to do.
+    pub(in crate::registry) fn watch_manifest<'a>(
+        &'a self,
+        permit: &'a Permit<PullRight>,
+        digest: Digest,
+    ) -> Option<impl Future<Output = ()> + 'a> {
+        let (settled, name) = (&self.outage.settled, permit.repository());
+        let for_all = settled.miss((name, digest))?;
+        let for_client = settled.miss((self.outage.watches.client(permit), digest))?;
+        Some(Box::pin(async move {
+            if let Err(error) = self.begin_watch(permit, name, digest, for_all).await {
+                tracing::debug!(repository = %name, %digest, %error, "the parts of a pulled image can't be listed");
+            }
+            settled.insert(for_client);
+        }))
+    }
+
+    async fn begin_watch(
+        &self,
+        permit: &Permit<PullRight>,
+        name: &RepositoryName,
+        digest: Digest,
+        for_all: Unsettled,
+    ) -> Result<(), ShelfError> {
+        self.note_platform(name, &digest).await?;
+        let image = self.pull_parts(name, digest, &BTreeSet::new()).await?;
+        if image.is_whole() || !self.is_switched_on(name, COMPLETE_PULLS) {
+            self.outage.settled.insert(for_all);
+            return Ok(());
+        }
+        let all = &self.outage.watches;
+        let blobs = image.parts.iter().filter(|part| !part.is_manifest).take(MAX_BLOBS);
+        let blobs = blobs.map(|part| all.hasher.hash_one(part.digest)).collect();
+        let watch = Watch { client: all.client(permit), manifest: digest, blobs, since: self.clock.monotonic() };
+        let mut watches = locked(&all.watches);
+        if watches.len() >= MAX_WATCHES {
+            watches.pop_front();
+        }
+        watches.push_back(watch);
+        all.has_any.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Notes a client's request for a blob. Images share layers, so only the manifest that it fetched last counts as pulled.
+    pub(in crate::registry) fn watch_blob(&self, permit: &Permit<PullRight>, blob: &Digest) {
+        let all = &self.outage.watches;
+        if !all.has_any.load(Ordering::Relaxed) {
+            return;
+        }
+        let (client, blob) = (all.client(permit), all.hasher.hash_one(blob));
+        let is_pulled = |watch: &&Watch| watch.client == client && watch.blobs.contains(&blob);
+        let pulled = locked(&all.watches).iter().rev().find(is_pulled).map(|watch| watch.manifest);
+        if let Some((digest, scope)) = pulled.zip(permit.project()) {
+            let (repository, since) = (self.canonical_name(permit.repository()), self.now());
+            self.request_completion(Completion {
+                scope,
+                repository,
+                digest,
+                platforms: BTreeSet::new(),
+                tag: None,
+                since,
+            });
+        }
+    }
+
+    /// Notes that a blob could not be served: an image that counts as whole may have lost a part.
+    pub(in crate::registry) fn recheck_images(&self) {
+        self.outage.settled.clear();
+    }
+
+    pub(super) fn expire_watches(&self) {
+        let (all, now) = (&self.outage.watches, self.clock.monotonic());
+        let mut watches = locked(&all.watches);
+        watches.retain(|watch| now < watch.since + WATCHED_FOR);
+        all.has_any.store(!watches.is_empty(), Ordering::Relaxed);
+    }
+}

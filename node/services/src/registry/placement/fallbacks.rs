@@ -1,0 +1,121 @@
+//! The earlier versions of tags that sites still fall back to. A delete is a record for all sites, so the site that
+//! collects untagged images asks the others first. No state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
+use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
+
+use super::ledger::{HeldParts, PartLedger};
+use super::{ANY_PLATFORM, ImagePart, PlatformParts};
+use crate::mesh::before;
+use crate::registry::{InternalFault, Page, Registry, ShelfError};
+
+/// Tags read at once.
+const PAGE: usize = 256;
+
+/// Allows for a site that went on running after it was last seen.
+const UNSEEN: Duration = Duration::from_secs(60);
+
+/// One version of a tag.
+struct Version {
+    digest: Digest,
+    written: Timestamp,
+    parts: PlatformParts,
+}
+
+/// The earlier versions that are the newest whole one for some platform at a site. `versions` begins with the newest.
+fn needed_by(versions: &[Version], has: impl Fn(&Digest) -> bool) -> Vec<Digest> {
+    let (mut needed, mut served) = (Vec::new(), BTreeSet::new());
+    for (age, version) in versions.iter().enumerate() {
+        let whole = version.parts.whole_platforms(&has);
+        let adds = whole.iter().any(|it| !served.contains(it) && (it != ANY_PLATFORM || served.is_empty()));
+        needed.extend((adds && age > 0).then_some(version.digest));
+        if version.parts.all.iter().all(&has) {
+            break;
+        }
+        served.extend(whole);
+    }
+    needed
+}
+
+impl Registry {
+    /// The images of a repository that some site may serve in place of a tag's newest version.
+    ///
+    /// A site that does not answer may have any version written before it was last seen. Such a version stays for the
+    /// period of a delete hold after its successor was written.
+    pub(in crate::registry) async fn fallbacks_at_sites(
+        &self,
+        name: &RepositoryName,
+    ) -> Result<BTreeSet<Digest>, ShelfError> {
+        let project = self.directory.read(|book| book.project(&name.project()).cloned());
+        let (Some(project), Some(member)) = (project, self.mesh.member()) else { return Ok(BTreeSet::new()) };
+        let (mut ledger, mut histories, mut after) = (PartLedger::default(), Vec::new(), None);
+        while let Some(page) =
+            self.store.meta().tags(name, Page { after, limit: PAGE }).await.map_err(InternalFault::from)?
+        {
+            for tag in page.items.iter().filter(|tag| self.may_fall_back(name, tag)) {
+                histories.extend(self.live_versions((project.scope, name), tag, &mut ledger).await?);
+            }
+            after = page.items.last().map(ToString::to_string);
+            if !page.more {
+                break;
+            }
+        }
+        if histories.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let sites: Vec<NodeKey> = self.placement_view().await.sites_for(&project).map(|site| site.key).collect();
+        let all: Vec<_> = (0..).take(ledger.len()).collect();
+        let answers: BTreeMap<NodeKey, HeldParts> = ledger.ask(self, sites.clone(), |_| all.clone()).await?;
+        let (picture, now) = (member.picture().await, self.now());
+        let last_seen = |site: &NodeKey| {
+            let seen = picture.as_ref()?.sites.iter().find(|it| it.key == *site)?.seen?;
+            Some(before(now, seen.latest()?.0).plus(UNSEEN))
+        };
+        let silent = sites.iter().filter(|site| !answers.contains_key(site));
+        let known_to_silent = silent.map(|site| last_seen(site).unwrap_or(now)).max();
+        let mut needed = BTreeSet::new();
+        for versions in &histories {
+            for held in answers.values() {
+                needed.extend(needed_by(versions, |part| ledger.includes(held, project.scope, part)));
+            }
+            for (successor, version) in versions.iter().zip(versions.iter().skip(1)) {
+                let is_recent = now.since(successor.written) < self.store.hold_period();
+                needed.extend((is_recent && Some(version.written) <= known_to_silent).then_some(version.digest));
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(needed)
+    }
+
+    /// The versions of a tag whose images are alive, newest first; `None` unless there are several.
+    async fn live_versions(
+        &self,
+        (scope, name): (ScopeId, &RepositoryName),
+        tag: &Tag,
+        ledger: &mut PartLedger,
+    ) -> Result<Option<Vec<Version>>, ShelfError> {
+        let newest = self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await;
+        let Some(newest) = newest.map_err(InternalFault::from)?.map(|view| view.digest) else { return Ok(None) };
+        let mut history = self.valid_versions(name, tag).await?;
+        if history.iter().all(|(digest, _)| *digest == newest) {
+            return Ok(None);
+        }
+        history.sort_by_key(|(digest, _)| *digest != newest);
+        let mut versions = Vec::new();
+        for (digest, written) in history {
+            if self.lists(name, &Reference::Digest(digest)).await.map_err(InternalFault::from)? {
+                let parts = self.platform_parts(name, digest).await?;
+                for &digest in &parts.all {
+                    let part = ImagePart { digest, size: 0, is_manifest: false, is_accessory: false, is_here: false };
+                    ledger.number(scope, part);
+                }
+                versions.push(Version { digest, written, parts });
+            }
+        }
+        Ok((versions.len() > 1).then_some(versions))
+    }
+}
