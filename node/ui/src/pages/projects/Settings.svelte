@@ -21,15 +21,18 @@
   const form = edits(() => ({
     isPublic: isPublic(project),
     home: project.metadata?.tag_home ?? '',
+    fallsBack: project.metadata?.tag_fallback !== 'false',
+    completes: project.metadata?.complete_pulls !== 'false',
     quota: limit,
   }));
   const mesh = resource(async () => (session.isAdmin ? body(api.GET('/mesh/sites')) : null));
   const sites = $derived(mesh.data?.sites.filter(({ standing }) => standing !== 'ended').map(({ site }) => site));
 
   async function save() {
-    const { isPublic, home, quota } = form.changed;
-    if (isPublic !== undefined || home !== undefined) {
-      const change = { public: isPublic, metadata: { tag_home: home?.trim() } };
+    const { isPublic, home, fallsBack, completes, quota } = form.changed;
+    if ([isPublic, home, fallsBack, completes].some((value) => value !== undefined)) {
+      const switches = { tag_fallback: fallsBack?.toString(), complete_pulls: completes?.toString() };
+      const change = { public: isPublic, metadata: { tag_home: home?.trim(), ...switches } };
       await api.PUT('/projects/{project_name_or_id}', { params: projectPath(project.name), body: change });
     }
     if (quota !== undefined) {
@@ -71,6 +74,8 @@
           hint={isCache(project) ? t.publicCacheHint : t.isPublicHint}
           bind:checked={form.fields.isPublic}
         />
+        <Check label={t.settings.fallsBack} hint={t.settings.fallsBackHint} bind:checked={form.fields.fallsBack} />
+        <Check label={t.settings.completes} hint={t.settings.completesHint} bind:checked={form.fields.completes} />
         {#if session.isAdmin}
           {#key limit}<QuotaField label={t.quota} bind:limit={form.fields.quota} />{/key}
         {/if}

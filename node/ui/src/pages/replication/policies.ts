@@ -14,6 +14,7 @@ export const STATE_TONES = {
   disk_full: 'error',
   unreadable: 'error',
   budget_used: 'warning',
+  no_platform: 'warning',
   stopped: 'warning',
   old_version: 'warning',
   away: 'warning',

@@ -29,6 +29,7 @@ export default {
     budget_used: 'Budget used up',
     disk_full: 'Disk full',
     no_source: 'No reachable site has the images',
+    no_platform: 'An image lacks a platform',
     failing: 'Failing',
     stopped: 'Stopped',
     disabled: 'Disabled',
