@@ -11,6 +11,7 @@ mod immutable;
 mod limits;
 mod migration;
 mod on_demand;
+mod outage;
 mod outcomes;
 mod overview;
 mod policies;

@@ -1,0 +1,77 @@
+//! The site fetches the layers that a pull left out, and calls an image complete only if a machine could run it.
+
+use super::*;
+
+/// Fetches the manifest and the last layer, as a runtime does that has the others.
+fn pull_top_layer(node: &TestNode, repository: &str, image: &PushedImage) {
+    wait::until("the tag", SOON, || {
+        (node.web().get(&format!("/v2/{repository}/manifests/latest")).status == 200).then_some(())
+    });
+    node.web().get(&format!("/v2/{repository}/blobs/{}", digest_of(image.layers.last().unwrap()))).expect(200);
+}
+
+#[test]
+fn the_rest_of_a_pull_waits_for_the_window_and_outlives_a_crash() {
+    let mut sites = Sites::start();
+    let Sites { hub, shop } = &sites;
+    push::project(&hub.admin(), "lazy", true);
+    run(hub, "project set lazy complete_pulls=false");
+    run(hub, &format!("policy create nights --repository app --tag v* --to shop --window {}", closed_window(hub)));
+    let [app, lazy, read] = ["library/app", "lazy/app", "library/read"]
+        .map(|name| image(hub, name, "latest", &[name, &format!("{name} top")]));
+    sites.sync();
+    shop.web().get("/v2/library/read/manifests/latest").expect(200);
+    pull_top_layer(shop, "lazy/app", &lazy);
+    pull_top_layer(shop, "library/app", &app);
+    let waits = |shop: &TestNode| {
+        let status = run(shop, "status")["node"]["outage"].clone();
+        (status["incomplete_images"] == 1 && status["incomplete"][0]["obstacle"] == "waiting for its window")
+            .then_some(())
+    };
+    wait::until("the closed window", SOON, || waits(shop));
+    assert_eq!(run(shop, "why pull library/app:latest")["is_whole"], false);
+    sites.shop.kill9();
+    sites.shop.restart();
+    let Sites { hub, shop } = &sites;
+    wait::until("the entry after the crash", SOON, || waits(shop));
+    assert!(!stores(shop, &app.layers[0]));
+
+    run(hub, "policy edit nights --window 00:00-24:00 --monthly-bytes 1GB");
+    until_stored(shop, &app);
+    sites.until_complete();
+    assert_eq!(run(hub, "policy status nights")["policies"][0]["sites"][0]["month_bytes"], LAYER);
+    assert!(!stores(shop, &lazy.layers[0]) && !stores(shop, &read.layers[0]));
+}
+
+#[test]
+fn a_policy_fetches_the_child_that_its_platform_runs_and_warns_if_there_is_none() {
+    let sites = Sites::start();
+    let Sites { hub, shop } = &sites;
+    let (_, old) = index(hub, "library/old", "1", "old", &["amd64", "arm/v5", "arm/v6"]);
+    index(hub, "library/none", "1", "none", &["amd64"]);
+    for name in ["old", "none"] {
+        run(hub, &format!("policy create {name} --repository {name} --platform linux/arm/v7 --to shop"));
+    }
+    run(hub, "policy status old --wait --timeout 2m");
+    assert_eq!(old.iter().map(|child| stores(shop, &child.layers[0])).collect::<Vec<_>>(), [false, false, true]);
+    let held = |name: &str| run(hub, &format!("why held library/{name}:1 --at shop"))["sites"][0].clone();
+    let is_listed = |name: &str| {
+        run(hub, &format!("mesh image library/{name}:1"))["complete"].as_array().unwrap().contains(&json!("shop"))
+    };
+    let is_whole = |name: &str| run(shop, &format!("why pull library/{name}:1"))["is_whole"] == true;
+    assert!(held("old")["held"] == "whole" && is_listed("old") && is_whole("old"));
+
+    let warning = "the index has no image for linux/arm/v7";
+    let row = wait::until("the warning", SOON, || {
+        let row = run(hub, "policy status none")["policies"][0]["sites"][0].clone();
+        (row["state"] == "no_platform").then_some(row)
+    });
+    assert_eq!((&row["held"], &row["last_error"]), (&json!(0), &json!(warning)));
+    assert!(held("none")["held"] != "whole" && !is_listed("none") && !is_whole("none"));
+    for (node, command) in
+        [(hub, "policy plan none"), (hub, "why held library/none:1"), (shop, "why pull library/none:1")]
+    {
+        let text = node.cli(&Vec::from_iter(command.split(' '))).everything();
+        assert!(text.contains(warning), "{command}: {text}");
+    }
+}
