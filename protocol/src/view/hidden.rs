@@ -3,6 +3,9 @@
 //! Such a machine uses its places a second time, and a later place covers earlier ones even if its author had forgotten
 //! them. When the author receives its forgotten records, it signs each hidden version again in an incarnation of its own.
 //! The copy is an ordinary record, so sites of every version show the conflict.
+//!
+//! A reused place can also close a circle, on which overwritten versions are heads again. The author then signs the
+//! circle's last version again in the same way, and the copy covers the whole circle.
 
 use std::collections::BTreeSet;
 
@@ -35,8 +38,8 @@ impl<K: ViewStore> View<K> {
         hidden.filter_map(|held| restate(&held, secret)).collect()
     }
 
-    /// An author's valid versions that are covered although no version names them. None while a predecessor is missing,
-    /// because it may name them.
+    /// An author's valid versions that are covered or on a circle, although no version names them. None while a
+    /// predecessor is missing, because it may name them.
     fn hidden(&self, records: &impl RecordLookup, topic: &Topic, author: NodeKey) -> Vec<StoredRecord> {
         let mut held = versions(records, topic);
         let here: BTreeSet<RecordId> = held.iter().map(|held| held.record.id()).collect();
@@ -47,7 +50,9 @@ impl<K: ViewStore> View<K> {
         }
         // The closing of a project counts whether it is covered or not.
         let is_hidden = |state: VersionState| {
-            state.void.is_none() && !state.head && (!state.deletes || topic.kind != RecordKind::PROJECT)
+            state.void.is_none()
+                && (!state.head || state.circular)
+                && (!state.deletes || topic.kind != RecordKind::PROJECT)
         };
         held.retain(|held| {
             let id = held.record.id();

@@ -36,7 +36,7 @@ pub struct VersionState {
     pub deletes: bool,
     /// Whether it is a head.
     pub head: bool,
-    /// Whether it lies on a circle of versions that follow each other, which takes a lying author.
+    /// Whether it lies on a circle of versions that follow each other, which takes a lying or rolled-back author.
     pub circular: bool,
 }
 

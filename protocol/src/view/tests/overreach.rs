@@ -129,3 +129,27 @@ fn a_gap_in_a_history_is_not_taken_for_a_rollback() {
         assert_eq!(world.view.restate_hidden(&world.set, &node(1), &[late.id()]).len(), usize::from(was_forgotten));
     }
 }
+
+/// The machine has received another site's version, but not yet its own that this one overwrote, and writes at a reused
+/// place. Its forgotten version then follows the new one by place, and the new one follows it by name.
+#[test]
+fn a_rolled_back_machine_settles_the_circle_that_its_reused_place_closed() {
+    for (what, theirs, latest) in [("push", Some(2), Some(3)), ("delete", Some(2), None), ("revival", None, Some(3))] {
+        let (mut world, _) = World::with_project(TagMode::Converge);
+        let forgotten = world.write_at(1, 5, &tag("v1"), Some(&names(Some(1), 0, false)), &[]);
+        let other = world.write(2, &tag("v1"), Some(&names(theirs, 0, false)), &[forgotten]);
+        let last = world.write_at(1, 2, &tag("v1"), Some(&names(latest, 0, false)), &[other]);
+        // Released versions compute the same heads, so the repair has to be a record and not another rule.
+        assert!([forgotten, other, last].iter().all(|id| world.standing(id).head && world.standing(id).circular));
+
+        assert!(world.view.restate_hidden(&world.set, &node(2), &[other]).is_empty(), "{what}: only the author");
+        for copy in world.view.restate_hidden(&world.set, &node(1), &[forgotten]) {
+            world.take(&copy.record, copy.value.as_deref());
+        }
+        let found = world.of(&tag("v1"));
+        assert_eq!((found.heads + found.deletes, found.is_deleted()), (1, latest.is_none()), "{what}");
+        let live = found.live.and_then(|id| crate::view::effective::value_of(&world.set, RecordKind::TAG, &id));
+        assert_eq!(live, latest.map(|n| Value::Tagged(TagValue::new(Some(digest(n)), 0, false))), "{what}");
+        assert!(world.view.restate_hidden(&world.set, &node(1), &[forgotten]).is_empty(), "{what}: only once");
+    }
+}
