@@ -56,11 +56,15 @@ def outline(schema: Json, definitions: Json) -> Json:
 
 class Chart(unittest.TestCase):
     rendered: list[list[Json]]
+    printed: list[Json]
 
     @classmethod
     def setUpClass(cls) -> None:
         page = (REPO / "docs/how-to/kubernetes.md").read_text()
-        Path("manual.yaml").write_text("".join(re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)))
+        blocks = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
+        manifests = [block for block in blocks if block.startswith("apiVersion:")]
+        cls.printed = [item for block in manifests for item in yaml.safe_load_all(block)]
+        Path("manual.yaml").write_text("".join(block for block in blocks if block not in manifests))
         texts = [subprocess.check_output(["helm", "template", "portolan", CHART, values]) for values in ACCEPTED]
         cls.rendered = [list(yaml.safe_load_all(text)) for text in texts]
 
@@ -74,7 +78,7 @@ class Chart(unittest.TestCase):
             subprocess.check_call(["helm", "lint", "--strict", "--quiet", CHART, values])
 
     def test_schemas_of_kubernetes(self) -> None:
-        for item in {json.dumps(item): item for release in self.rendered for item in release}.values():
+        for item in {json.dumps(item): item for release in [*self.rendered, self.printed] for item in release}.values():
             if item["kind"] != "ServiceMonitor":  # not one of Kubernetes' own kinds
                 for version in KUBERNETES:
                     self.assertEqual(kubernetes_validate.validate(item, version, strict=True), version)

@@ -19,6 +19,11 @@ crane validate --remote "$image"
 docker pull "$image"
 same "$(docker inspect -f '{{.Id}}' "$image")" "$(docker inspect -f '{{.Image}}' "$container")"
 
+# A back-up is restored into a new volume by the commands that deploy/README.md prints.
+printed() { sed -n "s/^| $1 | \`\(.*\)\` |$/\1/p" "$REPO/deploy/README.md"; }
+sh -ec "$(printed back-up | sed "s/CONTAINER/$container/")"
+sh -ec "$(printed restore | sed s/NEW-VOLUME/restored/)" | grep 'Restored to /var/lib/portolan'
+
 # It stops in order, and another container finds the data.
 docker stop -t 90 "$container"
 same "$(docker wait "$container")" 0

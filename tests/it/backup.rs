@@ -92,3 +92,40 @@ fn a_restored_site_keeps_what_it_wrote_after_the_back_up_and_what_it_writes_now(
         wait::until("all three tags", SOON, || has_all().then_some(()));
     }
 }
+
+/// The image's configuration lacks the TLS that its address needs, because the operator adds that for `serve` alone.
+#[test]
+fn the_printed_restores_work_with_the_configuration_of_the_image() {
+    let read =
+        |path: &str| std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)).unwrap();
+    let between = |text: &str, start: &str, end: &str| {
+        text.split_once(start).and_then(|(_, rest)| rest.split_once(end)).unwrap().0.to_owned()
+    };
+    let (node, folder) = (TestNode::plain(), tempfile::tempdir().unwrap());
+    let image = push::image(&node.admin(), "library/app", "1", "app");
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    node.cli(&["backup", &path("node.backup")]).expect_success();
+    let config = between(&read("deploy/build"), r#""etc/portolan/node.toml": Entry(b'"#, "')");
+    std::fs::write(path("node.toml"), config.replace("\\n", "\n")).unwrap();
+
+    let in_docker = between(&read("deploy/README.md"), "NEW-VOLUME:/var/lib/portolan portolan ", " <node.backup");
+    let in_pod = between(&read("docs/how-to/kubernetes.md"), "      args: [", "]").replace([',', '"'], "");
+    for (volume, arguments, data) in [("docker", in_docker, "docker"), ("pod", in_pod, "pod/data")] {
+        std::fs::create_dir(path(volume)).unwrap();
+        let environment = [("PORTOLAN_CONFIG", path("node.toml")), ("PORTOLAN__STORAGE__DATA", path(volume))];
+        let environment = environment.map(|(name, value)| (name.to_owned(), value));
+        let in_image = |arguments: &str| {
+            let script = format!("\"$0\" {} <node.backup", arguments.replace("/var/lib/portolan", &path(volume)));
+            let arguments = ["-c".to_owned(), script, binary().display().to_string()];
+            process::run(Path::new("bash"), &arguments, &environment, Some(folder.path()))
+        };
+        assert!(in_image("serve").expect_failure().contains("needs TLS"));
+        in_image(&arguments).expect_success();
+        let mut restored = TestNode::with(Setup { data: Some(path(data).into()), ..Setup::default() });
+        assert_eq!(restored.admin().get("/v2/library/app/manifests/1").expect(200).body, image.manifest);
+        restored.stop();
+        for command in ["backup - >/dev/null", "rebuild-index --yes"] {
+            in_image(&format!("--data {} {command}", path(data))).expect_success();
+        }
+    }
+}

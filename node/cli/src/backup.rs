@@ -152,7 +152,7 @@ impl Restore {
 
 /// The directory to restore into. The default would be a folder that no service reads.
 fn target(session: &Session<'_>) -> Result<PathBuf, Failure> {
-    let loaded = session.configuration(Vec::new())?;
+    let loaded = session.configuration_of(crate::DATA_KEYS)?;
     if matches!(loaded.origins.get("storage.data"), None | Some(ConfigOrigin::Default)) {
         let refused = Failure::new(Code::Usage, "a restore needs the directory to restore into");
         return Err(refused.next("the same command with --data DIR; the service uses /var/lib/portolan"));

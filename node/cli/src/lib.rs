@@ -309,8 +309,19 @@ pub struct Session<'a> {
     terminal: Terminal,
 }
 
+/// The configuration keys of a command that only has to find the data directory.
+const DATA_KEYS: &[&str] = &["storage.data"];
+
+/// The configuration keys of a command that opens the store of a stopped node.
+const STORE_KEYS: &[&str] = &["storage", "gc", "limits"];
+
 impl Session<'_> {
-    /// The configuration, with the flags every command takes and `more`.
+    /// The configuration as far as a command uses it: a mistake in another key must not stop a restore.
+    fn configuration_of(&self, keys: &'static [&'static str]) -> Result<LoadedConfig, Failure> {
+        read(ConfigRequest { only: Some(keys), ..self.wanted(Vec::new()) }).map_err(|errors| Failure::config(&errors))
+    }
+
+    /// The whole configuration, with the flags every command takes and `more`.
     fn configuration(&self, more: Vec<Flag>) -> Result<LoadedConfig, Failure> {
         read(self.wanted(more)).map_err(|errors| Failure::config(&errors))
     }
@@ -318,7 +329,7 @@ impl Session<'_> {
     fn wanted(&self, more: Vec<Flag>) -> ConfigRequest {
         let data = self.global.data.as_ref();
         let data = data.map(|data| Flag { name: "--data", key: "storage.data", value: data.display().to_string() });
-        ConfigRequest { file: self.global.config.clone(), flags: data.into_iter().chain(more).collect() }
+        ConfigRequest { file: self.global.config.clone(), flags: data.into_iter().chain(more).collect(), only: None }
     }
 
     /// The URL of the node to act on; `None`: it is the one of this machine.
@@ -335,7 +346,7 @@ impl Session<'_> {
 
     /// The nearest node, wherever others are.
     fn near(&self) -> Result<Place, Failure> {
-        let loaded = self.configuration(Vec::new())?;
+        let loaded = self.configuration_of(DATA_KEYS)?;
         let data = loaded.config.storage.data;
         match loaded.origins.get("storage.data") {
             None | Some(ConfigOrigin::Default) => nearby::find(&data),
@@ -350,7 +361,7 @@ impl Session<'_> {
         match self.near() {
             Ok(Place::Here(data)) => Ok(data),
             Err(closed) if closed.code == Code::Denied => Err(closed),
-            Ok(Place::There(_)) | Err(_) => Ok(self.configuration(Vec::new())?.config.storage.data),
+            Ok(Place::There(_)) | Err(_) => Ok(self.configuration_of(DATA_KEYS)?.config.storage.data),
         }
     }
 

@@ -169,7 +169,7 @@ pub(super) fn snapshot(session: &mut Session<'_>) -> Result<Exit, Failure> {
 /// `portolan rebuild-index`.
 pub(super) fn rebuild_index(session: &mut Session<'_>) -> Result<Exit, Failure> {
     session.local_only()?;
-    let config = session.configuration(Vec::new())?.config;
+    let config = session.configuration_of(crate::STORE_KEYS)?.config;
     let data = config.storage.data.clone();
     let node = Connection::local(&data)?;
     if node.ask(http::Method::GET, "/livez", bytes::Bytes::new(), SHORT).is_ok() {

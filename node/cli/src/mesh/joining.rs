@@ -17,7 +17,7 @@ pub(super) fn accept(session: &mut Session<'_>, token: &str, with_data: bool) ->
     session.local_only()?;
     let token =
         if token == "-" { read_bounded(std::io::stdin(), std::path::Path::new("-"))? } else { token.to_owned() };
-    let config = session.configuration(Vec::new())?.config;
+    let config = session.configuration_of(crate::STORE_KEYS)?.config;
     let data = config.storage.data.clone();
     let node = Connection::local(&data)?;
     if node.ask(http::Method::GET, "/livez", Bytes::new(), SHORT).is_ok() {
@@ -30,8 +30,8 @@ pub(super) fn accept(session: &mut Session<'_>, token: &str, with_data: bool) ->
 }
 
 pub(super) fn join(session: &mut Session<'_>, token: &str, with_data: bool) -> Result<Exit, Failure> {
+    let config = session.configuration_of(&["storage.data", "mesh.listen"])?.config;
     let site = accept(session, token, with_data)?;
-    let config = session.configuration(Vec::new())?.config;
     let (data, listen) = (config.storage.data, config.mesh.listen);
     let mut text = format!("this machine is now the site {site}\n");
     text.push_str(match &listen {

@@ -29,9 +29,10 @@ pub(super) fn rebuild(session: &mut Session<'_>, token: Option<&str>) -> Result<
         let report = fetch_images(session, &node)?;
         return print(session, &report, "");
     };
+    // The node will serve, so all keys are checked before the token is spent.
+    let mut config = session.configuration(Vec::new())?.config;
     let site = super::joining::accept(session, token, false)?;
     session.terminal.progress(&format!("this machine is now the site {}", line(&site)));
-    let mut config = session.configuration(Vec::new())?.config;
     // The progress would drown in the node's log.
     config.log.filter = "error".into();
     crate::terminal::reserve_stdout();

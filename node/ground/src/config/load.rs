@@ -47,6 +47,8 @@ pub struct ConfigSources {
     pub env: Vec<(String, String)>,
     /// Flags.
     pub flags: Vec<Flag>,
+    /// The keys and sections that the caller uses; `None`: all. Others keep their defaults, and are not checked.
+    pub only: Option<&'static [&'static str]>,
 }
 
 /// The origin of each key that has a value.
@@ -78,6 +80,9 @@ pub fn load(sources: &ConfigSources) -> Result<LoadedConfig, Vec<ConfigError>> {
     gather.env(&sources.env);
     for flag in &sources.flags {
         gather.set(flag.key, toml::Value::String(flag.value.clone()), ConfigOrigin::Flag(flag.name.into()));
+    }
+    if let Some(used) = sources.only {
+        gather.keep_only(used);
     }
     gather.finish()
 }
@@ -170,6 +175,20 @@ impl Gather {
 
     fn error(&mut self, origin: ConfigOrigin, key: Option<String>, problem: String, hint: Option<String>) {
         self.errors.push(ConfigError { origin, key, problem, hint });
+    }
+
+    /// Forgets the values and errors of all other keys. An error stays if it may be about a used key: a broken line, or an
+    /// unknown key that is not clearly a slip for another one.
+    fn keep_only(&mut self, used: &[&str]) {
+        let is_within = |inner: &str, outer: &str| format!("{inner}.").starts_with(&format!("{outer}."));
+        let is_used = |path: &str| used.iter().any(|used| is_within(path, used) || is_within(used, path));
+        self.values.retain(|path, _| is_used(path));
+        self.origins.retain(|path, _| is_used(path));
+        self.errors.retain(|error| {
+            let Some(path) = error.key.as_deref() else { return true };
+            let is_known = keys::all().key(path).is_some() || keys::all().is_section(path);
+            is_used(path) || (!is_known && keys::all().nearest(path).is_none_or(is_used))
+        });
     }
 
     /// A table of which one key is given wants all that it requires.

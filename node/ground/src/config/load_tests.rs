@@ -30,6 +30,7 @@ fn flag_beats_env_beats_drop_in_beats_file_beats_default() {
         drop_ins: vec![text("node.toml.d/a.toml", "http.listen = '127.0.0.1:2'")],
         env: env(&[("PORTOLAN__HTTP__LISTEN", "127.0.0.1:3")]),
         flags: vec![Flag { name: "--listen", key: "http.listen", value: "127.0.0.1:4".into() }],
+        only: None,
     };
     let seen = |sources: &ConfigSources| {
         let loaded = load(sources).unwrap();
@@ -171,5 +172,24 @@ fn no_text_makes_it_panic() {
         ["", "\u{0}", "[", "[[http]]", "a.b.c = 1", "http.listen.x = 1", "é = 1", "[http]\n[http]\n", "= =", "'"]
     {
         let _ = parse_text(text);
+    }
+}
+
+#[test]
+fn a_caller_is_refused_only_for_the_keys_that_it_uses() {
+    for (text, is_accepted) in [
+        ("http.listen = \"0.0.0.0:5000\"", true),
+        ("http.tls.key = \"the certificate is missing\"", true),
+        ("limits.page = \"many\"", true),
+        ("http.lissten = \"127.0.0.1:1\"", true),
+        ("storage.dat = \"/other\"", false),
+        ("completely.unknown = 1", false),
+        ("not TOML", false),
+    ] {
+        let file = Some(Text { path: "node.toml".into(), text: format!("storage.data = \"/srv\"\n{text}\n") });
+        let all = ConfigSources { file, ..ConfigSources::default() };
+        assert!(load(&all).is_err(), "{text}");
+        let data = load(&ConfigSources { only: Some(&["storage.data"]), ..all }).ok().map(|it| it.config.storage.data);
+        assert_eq!(data, is_accepted.then(|| "/srv".into()), "{text}");
     }
 }

@@ -18,6 +18,8 @@ pub struct ConfigRequest {
     pub file: Option<PathBuf>,
     /// Flags that set keys.
     pub flags: Vec<Flag>,
+    /// See [`ConfigSources::only`].
+    pub only: Option<&'static [&'static str]>,
 }
 
 /// Reads everything and makes the configuration.
@@ -32,7 +34,7 @@ fn sources(
     wanted: ConfigRequest,
     env: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<ConfigSources, Vec<ConfigError>> {
-    let mut sources = ConfigSources { flags: wanted.flags, ..ConfigSources::default() };
+    let mut sources = ConfigSources { flags: wanted.flags, only: wanted.only, ..ConfigSources::default() };
     let mut errors = Vec::new();
     if let Some(path) = &wanted.file {
         read_text(path).map_or_else(|error| errors.push(error), |text| sources.file = Some(text));
@@ -110,7 +112,7 @@ mod tests {
         std::fs::write(root.join("node.toml.d/a.toml"), "limits.page = 2").unwrap();
         std::fs::write(root.join("node.toml.d/z.toml.bak"), "limits.page = 9").unwrap();
         let env = [("PORTOLAN__LIMITS__UPLOADS".into(), "5".into()), ("OTHER".into(), "x".into())];
-        let wanted = ConfigRequest { file: Some(file), flags: Vec::new() };
+        let wanted = ConfigRequest { file: Some(file), ..ConfigRequest::default() };
         let read = sources(wanted, env.into_iter()).unwrap();
         assert_eq!((read.drop_ins.len(), read.env.len()), (2, 1));
         let config = load(&read).unwrap().config;
@@ -120,7 +122,7 @@ mod tests {
 
     #[test]
     fn a_file_that_was_named_must_be_there() {
-        let wanted = ConfigRequest { file: Some("/nowhere/node.toml".into()), flags: Vec::new() };
+        let wanted = ConfigRequest { file: Some("/nowhere/node.toml".into()), ..ConfigRequest::default() };
         let errors = sources(wanted, std::iter::empty()).unwrap_err();
         assert!(errors[0].to_string().starts_with("/nowhere/node.toml:1:1: can't be read"), "{}", errors[0]);
     }
