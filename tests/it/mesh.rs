@@ -8,6 +8,7 @@ mod deletes;
 mod gates;
 mod https;
 mod immutable;
+mod last_copy;
 mod limits;
 mod migration;
 mod on_demand;

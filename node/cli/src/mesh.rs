@@ -3,6 +3,7 @@
 mod admission;
 mod csv;
 mod joining;
+mod last_copies;
 mod overview;
 mod rebuild;
 mod removal;
@@ -15,6 +16,7 @@ use super::Session;
 use super::exit::Exit;
 use super::failure::Failure;
 use admission::{Enrol, Invite, Replace};
+use last_copies::LastCopyFlags;
 pub(super) use overview::{holders, overview};
 
 #[derive(Debug, Subcommand)]
@@ -77,11 +79,14 @@ pub(super) enum Mesh {
         /// Site name.
         site: String,
     },
-    /// Permanently remove a site. Images pushed there stay. For a stolen or compromised site, use `revoke`.
+    /// Permanently remove a site. Images that only it has are first copied to other sites; if it is offline, this needs
+    /// --force. For a stolen or compromised site, use `revoke`.
     #[command(visible_alias = "retire")]
     Remove {
         /// Site name.
         site: String,
+        #[command(flatten)]
+        last_copies: LastCopyFlags,
     },
     /// Replace a site whose machine or disk is lost. Removes it, and prints a token for a new machine with the same name,
     /// labels and projects; there, run `portolan mesh rebuild TOKEN`.
@@ -119,8 +124,12 @@ pub(super) enum Mesh {
         /// Site name.
         site: String,
     },
-    /// Leave the mesh, once an authority has all records of this site. The node keeps serving its content.
-    Leave,
+    /// Leave the mesh, once an authority has all records of this site. Images that only this site has are first copied
+    /// to other sites. The node keeps serving its content.
+    Leave {
+        #[command(flatten)]
+        last_copies: LastCopyFlags,
+    },
     /// Export the root key, and sign the actions that need it.
     #[command(subcommand)]
     Root(root::Root),
@@ -146,12 +155,12 @@ impl Mesh {
             Self::Image { image } => overview::image(session, image),
             Self::Ca => overview::ca(session),
             Self::Ping { site } => overview::ping(session, site),
-            Self::Remove { site } => removal::remove(session, site),
+            Self::Remove { site, last_copies } => removal::remove(session, site, last_copies),
             Self::Replace(replace) => replace.run(session),
             Self::Rebuild { token } => rebuild::rebuild(session, token.as_deref()),
             Self::Revoke { site, since, dry_run } => removal::revoke(session, site, since.as_deref(), *dry_run),
             Self::Suspend { site } => removal::suspend(session, site),
-            Self::Leave => removal::leave(session),
+            Self::Leave { last_copies } => removal::leave(session, last_copies),
             Self::Root(root) => root.run(session),
         }
     }

@@ -17,6 +17,7 @@ pub(super) const ALLOWED: &[&str] = &[
     "updateConfigurations",
     // Reads that have a body.
     "exportBundle",
+    "findLastCopies",
     "pingLdap",
     "pingOIDC",
     "pingRegistry",

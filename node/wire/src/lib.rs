@@ -12,6 +12,7 @@ pub mod access_keys;
 pub mod bundle;
 mod client;
 pub mod content;
+pub mod copies;
 pub mod deleted;
 pub mod errors;
 pub mod findings;

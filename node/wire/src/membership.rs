@@ -163,6 +163,9 @@ pub struct RemoveSiteReq {
     /// Change nothing, and report the effect of removing the site as compromised.
     #[serde(default)]
     pub preview: bool,
+    /// Retire the site even if it has the last copy of an image, or can't be asked. Otherwise that is refused with 409.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// Why a site is removed.
@@ -267,10 +270,14 @@ pub struct AffectedRecords {
     pub void: u64,
 }
 
-/// The request to leave the mesh: an empty object.
+/// The request to leave the mesh.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct LeaveReq {}
+pub struct LeaveReq {
+    /// Leave even if this site has the last copy of an image. Otherwise that is refused with 409.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
+}
 
 /// The confirmation that this site has left the mesh.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

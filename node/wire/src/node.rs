@@ -7,6 +7,7 @@ use protocol::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::copies::CopyCounts;
 use crate::deleted::HoldTotals;
 use crate::images::OutageStatus;
 use crate::replication_status::ReplicationTrouble;
@@ -62,6 +63,10 @@ pub struct NodeStatus {
     /// Replication policies that fail or lag at this site.
     #[serde(default)]
     pub replication: Vec<ReplicationTrouble>,
+    /// The images of the mesh by their number of copies. Null except at an authority with other sites, and until its first
+    /// count.
+    #[serde(default)]
+    pub copies: Option<CopyCounts>,
     /// A reverse proxy that does not report whether clients use HTTPS.
     pub silent_proxy: Option<IpAddr>,
     /// Whether the site has joined a mesh and has not received its records yet. It answers registry clients with 503.

@@ -79,6 +79,8 @@ pub enum ProblemKind {
     Certificate,
     /// A scrub found damaged or missing blobs.
     Damage,
+    /// Images have no copy, or only one.
+    Copies,
     /// The last run of a job failed.
     JobFailed,
     /// A replication policy fails or lags at this site.

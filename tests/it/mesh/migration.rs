@@ -230,7 +230,7 @@ fn who_left_comes_back_under_its_name_with_what_it_has() {
     let mut shop = TestNode::with(setup(Some(invite(&hub, "shop", &["--authority"]))));
     until_administered(&shop);
     push::image(&shop.admin(), "library/app", "1", "pushed at the shop");
-    assert!(shop.cli(&["mesh", "leave", "--yes"]).succeeded());
+    assert!(shop.cli(&["mesh", "leave", "--yes", "--force", "--no-hand-over"]).succeeded());
     shop.setup_mut().environment.clear();
     shop.stop();
     // Its name is free again. Its key is not, so it gets another.

@@ -157,7 +157,7 @@ fn manifests_that_went_with_their_site_are_unknown_and_block_no_referrers() {
     sign(&van.admin(), &image, "ci");
     until_in_step(&hub, &van);
     van.stop();
-    hub.cli(&["mesh", "remove", "van", "--yes"]).expect_success();
+    hub.cli(&["mesh", "remove", "van", "--yes", "--force"]).expect_success();
     let referrers = format!("/v2/{APP}/referrers/{}", image.digest);
     wait::until("the referrers", SOON, || (hub.web().get(&referrers).status == 200).then_some(()));
     assert_eq!(hub.web().get(&referrers).json()["manifests"], json!([]));

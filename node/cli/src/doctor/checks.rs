@@ -109,6 +109,7 @@ pub fn all(facts: &Facts) -> Vec<Check> {
     let https = facts.mesh.as_ref().and_then(|mesh| Some(certificate::check(mesh.https.as_ref()?, facts.now)));
     let limits = facts.mesh.iter().flat_map(|mesh| &mesh.sites).filter_map(super::record_limits::check);
     let limits = limits.chain(facts.node.iter().flat_map(|status| crate::scan::checks(status, facts.now)));
+    let limits = limits.chain(facts.node.iter().flat_map(|status| super::copies::checks(status, facts.now)));
     let limits = limits.chain(facts.falling_back.iter().map(super::fallback::check));
     let limits = limits.chain(facts.failing_sources.iter().map(super::sources::check));
     if let Some(url) = &facts.login {

@@ -3,6 +3,7 @@
 //! [`facts`] are gathered first, at the edge; [`checks`] are pure functions over them.
 
 pub mod checks;
+pub(crate) mod copies;
 pub mod facts;
 mod fallback;
 pub mod mounts;

@@ -6,6 +6,7 @@ use wire::membership::{LeaveReceipt, LeaveReq, RemovalPreview, RemovalReason, Re
 use wire::request_body;
 use wire::sites::NamedSite;
 
+use super::last_copies::LastCopyFlags;
 use crate::Session;
 use crate::connection::LONG;
 use crate::exit::Exit;
@@ -17,12 +18,12 @@ use crate::words::{ago, count, moment};
 /// Most items printed of each list of a preview.
 const SHOWN: usize = 20;
 
-pub(super) fn remove(session: &mut Session<'_>, site: &str) -> Result<Exit, Failure> {
-    session.sure(&format!(
-        "Permanently remove {site} from the mesh? Other sites disconnect from it. Images pushed there stay, except for \
-         layers that no other site has. To return, the site needs a new invitation."
-    ))?;
-    end(session, &RemoveSiteReq { site: site.into(), how: RemovalReason::Retired, since: None, preview: false })
+pub(super) fn remove(session: &mut Session<'_>, site: &str, last_copies: &LastCopyFlags) -> Result<Exit, Failure> {
+    let question = format!("Permanently remove {site} from the mesh? To return, it needs a new invitation.");
+    last_copies.before(session, Some(site), &question, |session, force| {
+        let how = RemovalReason::Retired;
+        end(session, &RemoveSiteReq { site: site.into(), how, since: None, preview: false, force })
+    })
 }
 
 pub(super) fn revoke(
@@ -32,7 +33,7 @@ pub(super) fn revoke(
     dry_run: bool,
 ) -> Result<Exit, Failure> {
     let (how, since) = (RemovalReason::Compromised, super::since::read(session, since)?);
-    let request = |preview| RemoveSiteReq { site: site.into(), how, since, preview };
+    let request = |preview| RemoveSiteReq { site: site.into(), how, since, preview, force: false };
     let mut action = format!("Permanently remove {site} from the mesh");
     match session.connection()?.call::<RemovalPreview>(&format!("{API}/mesh/endings"), &request(true), LONG) {
         Ok(preview) if dry_run => return print_preview(session, site, &preview, &preview),
@@ -59,10 +60,13 @@ pub(super) fn suspend(session: &mut Session<'_>, site: &str) -> Result<Exit, Fai
     session.done(&format!("{site} is suspended; to reinstate it: {next}"), &json!({ "suspended": site }))
 }
 
-pub(super) fn leave(session: &mut Session<'_>) -> Result<Exit, Failure> {
-    session.sure("Permanently remove this site from its mesh? The node keeps serving its content.")?;
-    let answer = session.connection()?.call::<LeaveReceipt>(&format!("{API}/mesh/departure"), &LeaveReq {}, LONG)?;
-    session.done(&format!("this site has left its mesh; confirmed by {}", line(&answer.by)), &answer.json)
+pub(super) fn leave(session: &mut Session<'_>, last_copies: &LastCopyFlags) -> Result<Exit, Failure> {
+    let question = "Permanently remove this site from its mesh? The node keeps serving its content.";
+    last_copies.before(session, None, question, |session, force| {
+        let path = format!("{API}/mesh/departure");
+        let answer = session.connection()?.call::<LeaveReceipt>(&path, &LeaveReq { force }, LONG)?;
+        session.done(&format!("this site has left its mesh; confirmed by {}", line(&answer.by)), &answer.json)
+    })
 }
 
 fn end(session: &mut Session<'_>, request: &RemoveSiteReq) -> Result<Exit, Failure> {

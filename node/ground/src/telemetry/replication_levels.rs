@@ -3,6 +3,7 @@
 use std::sync::atomic::AtomicU64;
 
 use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
@@ -25,9 +26,22 @@ pub struct ReplicationLevels {
     pub budget_used: Level,
     /// Bytes fetched for policies.
     pub fetched_bytes: Counter,
+    /// The images of the whole mesh, by their number of copies.
+    images: Family<Vec<(&'static str, &'static str)>, Level>,
 }
 
 impl ReplicationLevels {
+    /// Sets the number of images for each value of the label `copies`. Without any, the series go: zero would mean "none".
+    pub fn set_images(&self, counts: impl Iterator<Item = (&'static str, u64)>) {
+        let mut counts = counts.peekable();
+        if counts.peek().is_none() {
+            self.images.clear();
+        }
+        for (copies, count) in counts {
+            self.images.get_or_create(&vec![("copies", copies)]).set(count);
+        }
+    }
+
     pub(super) fn register(&self, r: &mut Registry) {
         for (name, help, level) in [
             ("replication_wanted_images", "Images that policies want here, once for each policy", &self.wanted),
@@ -40,5 +54,7 @@ impl ReplicationLevels {
             r.register(name, help, level.clone());
         }
         r.register("replication_fetched_bytes", "Bytes fetched for policies", self.fetched_bytes.clone());
+        let help = "Images of the mesh by their number of copies, as an authority last counted them";
+        r.register("mesh_images", help, self.images.clone());
     }
 }

@@ -5,6 +5,8 @@
 use std::fmt;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use mesh::link::Exchange;
@@ -14,6 +16,7 @@ use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName, canonical};
 use serde::{Deserialize, Serialize};
 
+use super::hand_over::{HandOverFuture, HandOverRequest};
 use super::site::Site;
 
 /// What such an exchange begins with.
@@ -55,10 +58,13 @@ impl KeepRequest {
 /// For each manifest of a request, whether it is promised.
 pub type KeepFuture<'a> = Pin<Box<dyn Future<Output = io::Result<Vec<bool>>> + Send + 'a>>;
 
-/// What gives this site's promises.
+/// Keeps copies at this site for other sites.
 pub trait CopyKeeper: fmt::Debug + Send + Sync + 'static {
     /// Promises what it can, durably, to a peer that may hold the project.
     fn promise(&self, peer: NodeKey, request: KeepRequest) -> KeepFuture<'_>;
+
+    /// Carries out a hand-over for a peer that may hold the project, and counts the bytes in `received`.
+    fn take_over(&self, request: HandOverRequest, received: Arc<AtomicU64>) -> HandOverFuture<'_>;
 }
 
 impl Site {

@@ -12,6 +12,7 @@
 //! - [`home`]: tags of projects that have a home;
 //! - [`residency`]: the regions in which the bytes of a repository may be;
 //! - [`keep`]: promises to keep what another site prunes;
+//! - [`hand_over`]: having another site fetch the last copies of a departing one;
 //! - [`root`]: requests that the root key must sign;
 //! - [`services`]: what this node does for peers beyond records.
 
@@ -23,6 +24,7 @@ pub mod damage;
 pub mod door;
 pub mod enrolment;
 pub mod forward;
+pub mod hand_over;
 pub mod home;
 pub mod invitation;
 pub mod keep;

@@ -13,6 +13,7 @@ use protocol::{Digest, presence};
 use super::accounts::{self, Accounts};
 use super::damage::{self, DamageChecks};
 use super::forward::{self, Administration};
+use super::hand_over;
 use super::home::{self, Home};
 use super::keep::{self, CopyKeeper};
 use super::logins::{self, LoginChecks};
@@ -88,6 +89,9 @@ impl Services for SiteServices {
             }
             if exchange.head == keep::HEAD {
                 return Box::pin(async move { keep::serve(&*more.keeper, &self.site, peer, exchange).await });
+            }
+            if exchange.head == hand_over::HEAD {
+                return Box::pin(async move { hand_over::serve(&*more.keeper, &self.site, peer, exchange).await });
             }
             if exchange.head == logins::PROVIDER_HEAD {
                 return Box::pin(logins::serve(Arc::clone(&more.provider_logins), peer, exchange));

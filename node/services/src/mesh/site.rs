@@ -109,6 +109,9 @@ pub enum MeshError {
     /// The node has no endpoint.
     #[error("this node is not connected to a mesh: set mesh.listen and restart the node, or check `portolan status`")]
     NoEndpoint,
+    /// A site may have the last copy of an image.
+    #[error("{0}")]
+    LastCopies(String),
     /// Another site was not reached, or did not answer.
     #[error("{0}")]
     Unreached(String),

@@ -145,6 +145,7 @@ impl Upkeep {
             unscanned: 0,
             scanning: wire::scanning::ScanningStatus::default(),
             replication: self.replication.borrow().clone(),
+            copies: None,
             silent_proxy: None,
             catching_up: false,
             outage: Default::default(),
@@ -166,8 +167,8 @@ impl Registry {
         let out_of_mesh = self.mesh.kept_out().or(taken_out);
         let (scanning, unscanned) = Box::pin(self.scanning_status()).await;
         let (held, deleted_unseen) = (self.store.on_hold().await?, self.deleted_unseen().await?);
-        let (catching_up, outage) = (self.mesh.is_catching_up(), self.outage_status());
-        let status = Status { held, deleted_unseen, catching_up, outage, ..self.upkeep.status().await? };
+        let (catching_up, outage, copies) = (self.mesh.is_catching_up(), self.outage_status(), self.copy_counts());
+        let status = Status { held, deleted_unseen, catching_up, outage, copies, ..self.upkeep.status().await? };
         Ok(Status { out_of_mesh, other_sites, contested_ids, made_twice, unscanned, scanning, ..status })
     }
 

@@ -227,14 +227,6 @@ impl Registry {
         self.mesh.suspend(site, self.act(permit.actor(), request)).await
     }
 
-    /// Takes this site out of the mesh; what the authority is called that did it.
-    ///
-    /// # Errors
-    /// [`MeshError`].
-    pub async fn leave_mesh(&self, permit: &AdminPermit, request: &Arc<str>) -> Result<String, MeshError> {
-        self.mesh.leave(self.act(permit.actor(), request)).await
-    }
-
     /// Asks a site whether it is there.
     ///
     /// # Errors
@@ -273,7 +265,7 @@ impl Registry {
     }
 
     /// Notes what is no record of this site's own.
-    fn note_site(&self, permit: &AdminPermit, name: &str, after: serde_json::Value, request: &Arc<str>) {
+    pub(super) fn note_site(&self, permit: &AdminPermit, name: &str, after: serde_json::Value, request: &Arc<str>) {
         let told = AuditEvent { after: Some(after), ..AuditEvent::done(Operation::Update, AuditResource::Site, name) };
         self.audit_sink().note(AuditDraft { act: self.act(permit.actor(), request), told });
     }

@@ -16,6 +16,7 @@ mod callers;
 pub mod chart;
 mod configuration;
 mod conflict_words;
+mod copies;
 mod copy;
 mod copy_plan;
 mod deleted;
@@ -205,6 +206,7 @@ pub struct Registry {
     /// Held from counting a person's saved searches until the new one is stored.
     saving_search: Arc<tokio::sync::Mutex<()>>,
     outage: Arc<outage::OutageState>,
+    copies: Arc<copies::CopiesState>,
     pruning: Arc<prune::PruneState>,
     bringing: Arc<bringing::BringingState>,
     adapters: Arc<scanning::adapter::AdapterState>,
@@ -259,6 +261,7 @@ impl Registry {
             pull_reports: Arc::new(tokio::sync::Semaphore::new(1)),
             saving_search: Arc::default(),
             outage: Arc::default(),
+            copies: Arc::default(),
             pruning: Arc::default(),
             security: Arc::default(),
             outside: Arc::default(),

@@ -31,6 +31,7 @@ pub fn healthy() -> Status {
         unscanned: 0,
         scanning: wire::scanning::ScanningStatus::default(),
         replication: Vec::new(),
+        copies: None,
         silent_proxy: None,
         catching_up: false,
         outage: Default::default(),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mesh::endpoint::PeerAddress;
+use wire::copies::LastCopiesReq;
 use wire::membership::{
     ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, LeaveReceipt, LeaveReq,
     RemovalAnswer, RemovalReason, RemoveSiteReq, RootAction, RootActionReq, RootApplied, RootSignedReq,
@@ -129,21 +130,28 @@ pub(super) async fn deny_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) async fn end_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let RemoveSiteReq { site, how, since, preview } = ask.read::<RemoveSiteReq>().await?;
+    let RemoveSiteReq { site, how, since, preview, force } = ask.read::<RemoveSiteReq>().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
     if preview {
         return Ask::json(&RemovalAnswer::Preview(
             call.registry().outlook(permit, &site, since, VerdictSigner::ThisSite).await?,
         ));
     }
-    let ending = match how {
+    let removed = match how {
         RemovalReason::Retired if since.is_some() => {
             return Err(error::bad_request("since goes with how = compromised: a retired site's records all stay"));
         }
-        RemovalReason::Retired => SiteEndReason::Retired,
-        RemovalReason::Compromised => SiteEndReason::Compromised { since },
+        RemovalReason::Retired => Box::pin(call.registry().retire_site(permit, &site, force, &call.id)).await?,
+        RemovalReason::Compromised => {
+            call.registry().end_site(permit, &site, SiteEndReason::Compromised { since }, &call.id).await?
+        }
     };
-    Ask::json(&RemovalAnswer::Removed(call.registry().end_site(permit, &site, ending, &call.id).await?))
+    Ask::json(&RemovalAnswer::Removed(removed))
+}
+
+pub(super) async fn find_last_copies(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let LastCopiesReq { site } = ask.read().await?;
+    Ask::json(&ask.call.registry().last_copies(ask.administrator()?, site.as_deref()).await?)
 }
 
 pub(super) async fn suspend_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
@@ -154,9 +162,9 @@ pub(super) async fn suspend_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) async fn leave_mesh(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let LeaveReq {} = ask.read().await?;
+    let LeaveReq { force } = ask.read().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
-    let by = call.registry().leave_mesh(permit, &call.id).await?;
+    let by = call.registry().leave_mesh(permit, force, &call.id).await?;
     Ask::json(&LeaveReceipt { by })
 }
 

@@ -4,6 +4,7 @@
 use std::sync::LazyLock;
 
 use serde_json::Value;
+use wire::copies::{LastCopies, LastCopiesReq};
 use wire::deleted::DeletedContent;
 use wire::history::{ChosenManifest, ConflictResolution, HistoryEntry, OpenConflict, VersionReq};
 use wire::images::{ImageHolders, PrefetchReport, PullExplanation};
@@ -391,6 +392,9 @@ const LISTED: &[Route] = routes! { |ask|
     "endSite" => mesh::end_site(ask).await,
         post("/mesh/endings", "mesh", Administrator, "Retires or revokes a site. The answer lists the sites it invited and the secrets it may know.")
             .takes(of::<RemoveSiteReq>, NO_PROJECT).gives(of::<RemovalAnswer>);
+    "findLastCopies" => mesh::find_last_copies(ask).await,
+        post("/mesh/last-copies", "mesh", Administrator, "The images that the mesh would lose with a site. Changes nothing; the job hand-over copies them to other sites.")
+            .takes(of::<LastCopiesReq>, NO_PROJECT).gives(of::<LastCopies>);
     "labelSite" => mesh::label_site(ask).await,
         post("/mesh/labels", "mesh", Administrator, "Changes the labels of a site; an empty value removes one. The answer lists all its labels.")
             .takes(of::<SiteLabels>, NO_PROJECT).gives(of::<SiteLabels>);

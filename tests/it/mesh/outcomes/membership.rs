@@ -20,7 +20,7 @@ fn a_third_site_hands_on_what_a_removed_site_pushed() {
     relay.stop();
 
     first.restart();
-    typed(&first, "mesh remove SITE", &["shop"]);
+    first.cli(&["mesh", "remove", "shop", "--force", "--yes"]).expect_success();
     first.admin().get("/v2/library/app/manifests/1").expect(404);
     relay.restart();
     pulls(&first, "library/app:1", &image);

@@ -51,19 +51,21 @@ pub enum VerdictSigner {
 }
 
 impl Site {
+    /// The node of a site whose rights this site may end.
+    pub(crate) fn removable(&self, site: &str) -> Result<NodeKey, MeshError> {
+        let (own, trust) = (self.issues()?, self.records.trust());
+        let node = self.node_of(&trust, site)?;
+        if trust.is_above(&own, &node) { Ok(node) } else { Err(self.not_below(&trust, &node)) }
+    }
+
     /// Ends a site's rights.
     ///
     /// # Errors
     /// [`MeshError`].
     pub async fn end(&self, site: &str, ending: SiteEndReason, act: Act) -> Result<RemovedSite, MeshError> {
-        let own = self.issues()?;
         let _turn = self.turn.lock().await;
+        let node = self.removable(site)?;
         let trust = self.records.trust();
-        let node = self.node_of(&trust, site)?;
-        // What would not count is not said.
-        if !trust.is_above(&own, &node) {
-            return Err(self.not_below(&trust, &node));
-        }
         let under = under(&trust, &node);
         let stolen_since = |trust: &MeshTrust| {
             trust.compromised_since(&node).filter(|_| ending != SiteEndReason::Retired).map(|at| at.0)

@@ -76,12 +76,17 @@ impl Site {
     /// Takes this site out of the mesh, once an authority has all it wrote; what that authority's site is called. The node
     /// goes on serving what it has. Nothing is changed here meanwhile: the mesh would never take it in.
     ///
+    /// `check` may refuse the departure. It runs when no more changes arrive, and again if a late one does.
+    ///
     /// # Errors
     /// [`MeshError`]; then it is still in.
-    pub async fn leave(&self, act: Act) -> Result<String, MeshError> {
+    pub async fn leave<F>(&self, act: Act, check: impl Fn() -> F) -> Result<String, MeshError>
+    where
+        F: Future<Output = Result<(), MeshError>>,
+    {
         self.leaves.store(true, Ordering::SeqCst);
         let _stays = Stays(&self.leaves);
-        let above = self.take_leave_of(act).await?;
+        let above = self.take_leave_of(act, check).await?;
         // The verdict itself may never come to who is cut off by it.
         let meta = self.store.meta();
         meta.put_setting(LEFT, meta.membership().grant.0.to_vec()).await?;
@@ -100,8 +105,9 @@ impl Site {
         self.leaves.load(Ordering::SeqCst)
     }
 
-    async fn take_leave_of(&self, act: Act) -> Result<String, MeshError> {
-        let member = self.running()?;
+    /// The authorities that can let this site go; at least one.
+    pub(crate) fn authorities_above(&self) -> Result<Vec<NodeKey>, MeshError> {
+        self.running()?;
         let (meta, me) = (self.store.meta(), self.store.meta().author());
         let trust = self.records.trust();
         let is_above = |node: &NodeKey| trust.lasting(node).is_some_and(|grant| trust.is_above(&grant, &me));
@@ -113,16 +119,31 @@ impl Site {
                 self.name()
             )));
         }
+        Ok(authorities)
+    }
+
+    async fn take_leave_of<F>(&self, act: Act, check: impl Fn() -> F) -> Result<String, MeshError>
+    where
+        F: Future<Output = Result<(), MeshError>>,
+    {
+        let (member, authorities) = (self.running()?, self.authorities_above()?);
+        let (meta, me, trust) = (self.store.meta(), self.store.meta().author(), self.records.trust());
         let name_of = |authority: &NodeKey| newest(&trust, authority).map(|grant| grant.site.clone());
-        let end = self.clock.monotonic() + WITHIN;
+        let (mut end, mut is_checked) = (self.clock.monotonic() + WITHIN, false);
         let (mut heard_out, mut said, mut shut) = (BTreeSet::new(), None, 0);
         while self.clock.monotonic() < end {
             // What was on its way when nothing more was let in may have come after it.
             let is_last = self.last_words(&mut said, &act).await?;
             let Some(Words { question, .. }) = said.as_ref().filter(|_| is_last) else {
+                is_checked = false;
                 self.clock.sleep(SETTLES).await;
                 continue;
             };
+            if !is_checked {
+                let began = self.clock.monotonic();
+                check().await?;
+                (end, is_checked) = (end + self.clock.monotonic().saturating_sub(began), true);
+            }
             let (mut refused, mut heard) = (None, false);
             for authority in &authorities {
                 let asked = async {

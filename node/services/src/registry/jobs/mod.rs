@@ -39,6 +39,7 @@ pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
         JobKindEntry::of::<audit_purge::AuditPurgeJob>(),
         JobKindEntry::of::<delete_untagged::DeleteUntaggedJob>(),
         JobKindEntry::of::<GcJob>(),
+        JobKindEntry::of::<super::copies::HandOverJob>(),
         JobKindEntry::of::<import::ImportJob>(),
         JobKindEntry::of::<prefetch::PrefetchJob>(),
         JobKindEntry::of::<super::prune::PruneJob>(),

@@ -1,9 +1,10 @@
 //! The state of the mesh for administrators: its problems, its links, and what a site lacks.
 //!
 //! Problems are found by pure functions over facts that are gathered first: `here` for this node, `sites` for the
-//! mesh, and `work` for jobs, upstreams and open decisions. Rules that the command line applies too are in
+//! mesh, `copies` for images, and `work` for jobs, upstreams and open decisions. Rules that the command line applies too are in
 //! [`wire::overview::rules`].
 
+mod copies;
 mod here;
 mod missing;
 mod newest;
@@ -58,6 +59,7 @@ impl Registry {
         found.extend(local.into_iter().map(|problem| problem.at(&mesh.site)));
         found.extend(self.mesh.conflict_summary().await?.as_ref().map(work::conflicts));
         found.extend(status.deleted_unseen.iter().map(|project| work::unseen_pushes(project)));
+        found.extend(self.copy_counts().iter().flat_map(copies::problems));
         Ok(problem::ranked(found))
     }
 

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use protocol::identity::NodeKey;
 use storage::meta::MetaError;
 use tokio::sync::MutexGuard;
 
+use crate::mesh::hand_over::{HandOverFuture, HandOverRequest};
 use crate::mesh::keep::{CopyKeeper, KeepFuture, KeepRequest, PROMISED_FOR};
 use crate::registry::{InternalFault, Registry};
 
@@ -149,6 +151,10 @@ impl Registry {
 impl CopyKeeper for Registry {
     fn promise(&self, peer: NodeKey, request: KeepRequest) -> KeepFuture<'_> {
         Box::pin(async move { self.give_promises(peer, request).await.map_err(io::Error::other) })
+    }
+
+    fn take_over(&self, request: HandOverRequest, received: Arc<AtomicU64>) -> HandOverFuture<'_> {
+        Box::pin(self.receive_image(request, received))
     }
 }
 

@@ -10,6 +10,7 @@
   import Problems from '../home/Problems.svelte';
   import { labelWords, parseLabels } from './labels';
   import MissingImages from './MissingImages.svelte';
+  import RetireDialog from './RetireDialog.svelte';
   import RevokeDialog from './RevokeDialog.svelte';
   import SiteFacts from './SiteFacts.svelte';
   import { isAway, isMember, judged, watchProblems, watchSites } from './sites';
@@ -26,6 +27,7 @@
   const isReachable = $derived(!!site && isMember(site) && !isAway(site));
 
   let labels = $state<string>();
+  let isRetiring = $state(false);
   let revoked = $state<string>();
 
   async function saveLabels() {
@@ -33,12 +35,6 @@
     const removed = Object.fromEntries(Object.keys(site!.labels).map((label) => [label, '']));
     await api.POST('/mesh/labels', { body: { site: name, labels: { ...removed, ...parseLabels(labels!) } } });
     notify(t.labelsSaved);
-  }
-
-  function retire() {
-    const action = () =>
-      api.POST('/mesh/endings', { body: { site: name, how: 'retired' } }).then(() => notify(t.retired(name)));
-    confirm({ title: t.retireTitle(name), text: t.retireText, submit: t.retire, typed: name, action });
   }
 
   function suspend() {
@@ -59,7 +55,7 @@
     {/if}
     {#if site && !site.here}
       {#if site.standing !== 'ended'}
-        <button onclick={retire}>{t.retire}</button>
+        <button onclick={() => (isRetiring = true)}>{t.retire}</button>
         {#if site.authority && site.standing === 'in'}<button class="danger" onclick={suspend}>{t.suspend}</button>{/if}
       {/if}
       <button class="danger" onclick={() => (revoked = site.standing === 'ended' ? site.node : name)}>
@@ -99,4 +95,5 @@
     <Field label={t.labels} hint={t.labelsHint} bind:value={labels} />
   </FormDialog>
 {/if}
+{#if isRetiring}<RetireDialog {name} onclose={() => (isRetiring = false)} />{/if}
 {#if revoked}<RevokeDialog {name} target={revoked} onclose={() => (revoked = undefined)} />{/if}

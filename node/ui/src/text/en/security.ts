@@ -23,10 +23,10 @@ export default {
   admission: {
     title: 'May it be pulled?',
     refused: (site: string) => `Pulls of this image are refused at ${site}.`,
-    warned: (site: string) => `This image can be pulled at ${site}, with a warning.`,
+    warned: (site: string) => `Pulls of this image are allowed at ${site}, with a warning.`,
     passes: (site: string, gates: string[]) =>
-      `This image can be pulled at ${site}. It passes the ${gates.length > 1 ? 'gates' : 'gate'} ${all.format(gates)}.`,
-    ungated: (site: string) => `This image can be pulled at ${site}. No gate applies to it.`,
+      `Pulls of this image are allowed at ${site}. It passes the ${gates.length > 1 ? 'gates' : 'gate'} ${all.format(gates)}.`,
+    ungated: (site: string) => `No gate or denial applies to this image at ${site}.`,
     here: 'this site',
     pushers: 'For accounts that may only pull. A gate may still serve accounts that may push.',
     why: 'See why',

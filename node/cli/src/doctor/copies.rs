@@ -1,0 +1,26 @@
+//! The checks of the number of copies that images have.
+
+use protocol::Timestamp;
+use wire::node::NodeStatus;
+
+use super::checks::Check;
+use crate::plain::line;
+use crate::words::ago;
+
+/// The count, and a check for each finding. None at a site that does not count.
+pub(crate) fn checks(status: &NodeStatus, now: Timestamp) -> Vec<Check> {
+    let Some(counts) = &status.copies else { return Vec::new() };
+    let mut figures = format!(
+        "images with no copy: {}, with one: {}, with more: {}",
+        counts.no_copy, counts.one_copy, counts.several_copies
+    );
+    for (number, what) in [(counts.unknown, "unknown"), (counts.uncounted, "not counted here")] {
+        if number > 0 {
+            figures.push_str(&format!(", {what}: {number}"));
+        }
+    }
+    let findings = counts.findings().into_iter().map(|found| {
+        Check::judged("copies", line(&format!("{}: {}", found.summary, found.examples)), Some(found.finding))
+    });
+    findings.chain([Check::ok("copies", format!("{figures} ({})", ago(now, counts.counted)))]).collect()
+}

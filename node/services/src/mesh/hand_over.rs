@@ -1,0 +1,146 @@
+//! The exchange by which a site has another fetch an image whole, or asks whether it has it. No state.
+//!
+//! One request; then the bytes received so far, at intervals; then the outcome. A site that does not know the head drops
+//! the stream.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use mesh::link::Exchange;
+use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
+use protocol::roster::Roster as _;
+use protocol::{Digest, RepositoryName, canonical};
+use serde::{Deserialize, Serialize};
+
+use super::keep::CopyKeeper;
+use super::site::Site;
+
+/// The head of the exchange.
+pub const HEAD: &[u8] = b"hand-over/1";
+
+/// The longest request or reply, in bytes.
+const MAX_FRAME: usize = 4096;
+
+/// Most characters of a reason.
+const MAX_REASON: usize = 500;
+
+/// Between two reports of progress.
+const REPORT_EVERY: Duration = Duration::from_secs(1);
+
+/// How long a site may be silent.
+const ANSWER: Duration = Duration::from_secs(15);
+
+/// How long a site may report the same number of bytes.
+const STALLED: Duration = Duration::from_secs(300);
+
+/// An image that a site is asked to hold.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandOverRequest {
+    /// The scope of the project.
+    pub scope: ScopeId,
+    /// The repository.
+    pub repository: RepositoryName,
+    /// The digest of the image's manifest.
+    pub image: Digest,
+    /// The site to fetch the missing parts from first; `None`: fetch nothing.
+    pub source: Option<NodeKey>,
+}
+
+/// `Ok` if the image is whole at the site; otherwise the reason.
+pub type HandOverOutcome = Result<(), String>;
+
+/// A hand-over that is under way at the receiver.
+pub type HandOverFuture<'a> = Pin<Box<dyn Future<Output = HandOverOutcome> + Send + 'a>>;
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Reply {
+    Received(u64),
+    Whole,
+    Failed(String),
+}
+
+impl Site {
+    /// Sends a request to a site, and keeps `received` at the bytes that it reports. `None`: it did not answer to the end.
+    pub async fn ask_to_take(
+        &self,
+        peer: NodeKey,
+        request: &HandOverRequest,
+        received: &AtomicU64,
+    ) -> Option<HandOverOutcome> {
+        let (member, clock) = (self.member()?, self.clock());
+        let opened = async {
+            let (mut send, recv) = member.open(peer, HEAD).await.ok()?;
+            send.send(canonical::encode(request).into()).await.ok()?;
+            send.finish().await.ok()?;
+            Some(recv)
+        };
+        let mut recv = tokio::select! {
+            recv = opened => recv?,
+            () = clock.sleep(ANSWER) => return None,
+        };
+        let mut moved = clock.monotonic();
+        loop {
+            recv.allow(2 * MAX_FRAME as u64);
+            let reply = async {
+                let frame = recv.next_within(MAX_FRAME).await.ok()??;
+                // Marks the link as in use, so that it is kept during a long transfer.
+                drop(member.link(peer).await);
+                canonical::decode::<Reply>(&frame).ok()
+            };
+            let reply = tokio::select! {
+                reply = reply => reply?,
+                () = clock.sleep(ANSWER) => return None,
+            };
+            match reply {
+                Reply::Whole => return Some(Ok(())),
+                Reply::Failed(reason) => return Some(Err(reason.chars().take(MAX_REASON).collect())),
+                Reply::Received(bytes) if received.swap(bytes, Ordering::Relaxed) != bytes => moved = clock.monotonic(),
+                Reply::Received(_) if clock.monotonic() > moved + STALLED => {
+                    return Some(Err(format!("nothing arrived for {} s", STALLED.as_secs())));
+                }
+                Reply::Received(_) => {}
+            }
+        }
+    }
+}
+
+/// Answers a peer. The work ends when the peer hangs up.
+pub(super) async fn serve(keeper: &dyn CopyKeeper, site: &Site, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
+    let Exchange { mut send, mut recv, .. } = exchange;
+    recv.allow(2 * MAX_FRAME as u64);
+    let frame = tokio::select! {
+        frame = recv.next_within(MAX_FRAME) => frame.map_err(io::Error::other)?,
+        () = site.clock().sleep(ANSWER) => None,
+    };
+    let request = frame.and_then(|bytes| canonical::decode::<HandOverRequest>(&bytes).ok());
+    let request = request.ok_or(io::ErrorKind::InvalidData)?;
+    let roster = site.records().present();
+    let is_metered = roster.place(&roster.me()).is_some_and(|place| place.is_metered);
+    let outcome = if !roster.may_hold(&peer, &request.scope) {
+        // The same answer for a project that exists and for one that does not.
+        Err("it does not share the project with the asking site".to_owned())
+    } else if request.source.is_some() && is_metered && !roster.administers(&peer) {
+        Err("it is metered, and fetches only at the request of an authority".to_owned())
+    } else {
+        let received = Arc::new(AtomicU64::new(0));
+        let mut taking = keeper.take_over(request, Arc::clone(&received));
+        loop {
+            tokio::select! {
+                outcome = &mut taking => break outcome,
+                () = site.clock().sleep(REPORT_EVERY) => {}
+            }
+            let reply = Reply::Received(received.load(Ordering::Relaxed));
+            send.send(canonical::encode(&reply).into()).await.map_err(io::Error::other)?;
+        }
+    };
+    let reply = match outcome {
+        Ok(()) => Reply::Whole,
+        Err(reason) => Reply::Failed(reason.chars().take(MAX_REASON).collect()),
+    };
+    send.send(canonical::encode(&reply).into()).await.map_err(io::Error::other)?;
+    send.finish().await.map_err(io::Error::other)
+}

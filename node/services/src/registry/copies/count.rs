@@ -1,0 +1,131 @@
+//! Counts the copies of all images in the background, at authorities. State: the last count, in memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{PoisonError, Weak};
+use std::time::Duration;
+
+use protocol::identity::NodeKey;
+use protocol::roster::Roster as _;
+use wire::copies::CopyCounts;
+
+use super::survey::{CopySurvey, ImageWalk};
+use crate::registry::{Registry, ShelfError};
+
+/// Between two looks at whether anything has changed.
+const LOOK: Duration = Duration::from_secs(5);
+
+/// The rest after a count, for each image. It bounds the average load and traffic, whatever the size of the registry.
+const REST_PER_IMAGE: Duration = Duration::from_millis(100);
+
+/// A count is repeated after this time without a change here, because other sites fetch and prune without a record.
+const REFRESH: Duration = Duration::from_secs(300);
+
+/// Most images for which sites are asked in one count.
+const MAX_IMAGES: u64 = 100_000;
+
+/// Most images that a count names of each kind.
+const MAX_NAMED: usize = 20;
+
+/// The facts whose change calls for a new count.
+#[derive(PartialEq, Eq)]
+struct CountInputs {
+    records: u64,
+    local_blobs: u64,
+    offline: BTreeSet<NodeKey>,
+}
+
+impl Registry {
+    /// The last count; `None` before the first, and at a site that does not count.
+    pub(in crate::registry) fn copy_counts(&self) -> Option<CopyCounts> {
+        self.copies.counts.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Keeps the count current, as long as it is polled.
+    pub async fn follow_copies(&self) {
+        let mut last: Option<(CountInputs, Duration)> = None;
+        loop {
+            self.clock.sleep(LOOK).await;
+            let Some(inputs) = self.count_inputs().await else { continue };
+            if last.as_ref().is_some_and(|(before, at)| *before == inputs && self.clock.monotonic() < *at + REFRESH) {
+                continue;
+            }
+            let counts = Box::pin(self.count_copies(&inputs.offline)).await;
+            let counts =
+                counts.inspect_err(|error| tracing::warn!(%error, "the copies of images can't be counted")).ok();
+            let rest = counts.as_ref().map_or(REFRESH, |counts| {
+                REST_PER_IMAGE.saturating_mul(u32::try_from(total(counts).min(MAX_IMAGES)).unwrap_or(u32::MAX))
+            });
+            self.publish_counts(counts);
+            last = Some((inputs, self.clock.monotonic()));
+            self.clock.sleep(rest).await;
+        }
+    }
+
+    /// `None` at a site that does not count: one that is no authority, or that never had another site beside it.
+    async fn count_inputs(&self) -> Option<CountInputs> {
+        let (roster, member) = (self.mesh.records().present(), self.mesh.member()?);
+        if !roster.administers(&roster.me()) || self.mesh.records().trust().nodes().count() < 2 {
+            self.publish_counts(None);
+            return None;
+        }
+        let picture = member.picture().await?;
+        let lost = picture.sites.iter().filter(|site| site.is_lost && site.link.is_none());
+        let offline = lost.map(|site| site.key).collect();
+        Some(CountInputs {
+            records: picture.records,
+            local_blobs: self.store.meta().counts().await.ok()?.blobs,
+            offline,
+        })
+    }
+
+    fn publish_counts(&self, counts: Option<CopyCounts>) {
+        if let Some(metrics) = self.upkeep.metrics.get().and_then(Weak::upgrade) {
+            metrics.replication.set_images(counts.iter().flat_map(|counts| {
+                [
+                    ("none", counts.no_copy),
+                    ("unknown", counts.unknown),
+                    ("one", counts.one_copy),
+                    ("several", counts.several_copies),
+                    ("uncounted", counts.uncounted),
+                ]
+            }));
+        }
+        *self.copies.counts.lock().unwrap_or_else(PoisonError::into_inner) = counts;
+    }
+
+    async fn count_copies(&self, offline: &BTreeSet<NodeKey>) -> Result<CopyCounts, ShelfError> {
+        let (mut survey, mut walk) = (CopySurvey::new(self, None).await, ImageWalk::default());
+        survey.offline.extend(offline);
+        let sites = survey.roster.keys().len() as u64;
+        let mut counts = CopyCounts { counted: self.now(), sites, ..CopyCounts::default() };
+        while let Some(batch) = Box::pin(walk.next(self)).await? {
+            // Other sites deny having bytes that may not come to this region.
+            if total(&counts) >= MAX_IMAGES || self.check_region(&batch.repository).is_err() {
+                counts.uncounted += batch.images.len() as u64;
+                continue;
+            }
+            let mut copies: BTreeMap<_, _> = batch.parts().map(|it| (it.digest, usize::from(it.is_here))).collect();
+            Box::pin(survey.add_copies(&batch, &mut copies, 2)).await;
+            let holders = survey.holders(&batch.scope, &batch.repository);
+            let is_certain = !holders.iter().any(|peer| survey.offline.contains(peer));
+            for image in batch.images {
+                let (count, names) = match image.parts.iter().filter_map(|part| copies.get(&part.digest)).min() {
+                    None => (&mut counts.uncounted, None),
+                    Some(0) if is_certain => (&mut counts.no_copy, Some(&mut counts.no_copy_images)),
+                    Some(0) => (&mut counts.unknown, Some(&mut counts.unknown_images)),
+                    Some(1) => (&mut counts.one_copy, Some(&mut counts.one_copy_images)),
+                    Some(_) => (&mut counts.several_copies, None),
+                };
+                *count += 1;
+                if let Some(names) = names.filter(|names| names.len() < MAX_NAMED) {
+                    names.push(image.name);
+                }
+            }
+        }
+        Ok(CopyCounts { offline: survey.offline_names(), ..counts })
+    }
+}
+
+const fn total(counts: &CopyCounts) -> u64 {
+    counts.no_copy + counts.unknown + counts.one_copy + counts.several_copies + counts.uncounted
+}

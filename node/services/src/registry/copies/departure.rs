@@ -1,0 +1,236 @@
+//! Finds the images that only one site has, and refuses to let that site go without force. No state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
+use protocol::roster::Roster as _;
+use protocol::{Digest, RepositoryName};
+use serde_json::json;
+use storage::meta::MetaError;
+use wire::copies::{LastCopies, LastCopy, first_of};
+use wire::membership::RemovedSite;
+
+use super::survey::{CopySurvey, ImageBatch, ImageWalk};
+use crate::mesh::hand_over::HandOverRequest;
+use crate::mesh::{MeshError, SiteEndReason, taken_out};
+use crate::policy::AdminPermit;
+use crate::registry::Registry;
+
+/// Most images that one check remembers, and so most that one round of a hand-over moves.
+const MAX_FOUND: usize = 50_000;
+
+/// Most images that an answer lists.
+const MAX_LISTED: usize = 100;
+
+/// Most images that a refusal names.
+const MAX_NAMED: usize = 10;
+
+/// An image with a part that only the departing site has.
+pub(super) struct EndangeredImage {
+    pub(super) scope: ScopeId,
+    pub(super) repository: RepositoryName,
+    pub(super) shown: LastCopy,
+}
+
+/// The outcome of a check.
+pub(super) struct DepartureCheck {
+    /// Without its list of images and its refusal.
+    summary: LastCopies,
+    pub(super) images: Vec<EndangeredImage>,
+}
+
+impl DepartureCheck {
+    pub(super) const fn is_reachable(&self) -> bool {
+        self.summary.reachable
+    }
+
+    pub(super) fn report(self) -> LastCopies {
+        let images = self.images.into_iter().take(MAX_LISTED).map(|image| image.shown).collect();
+        let report = LastCopies { images, ..self.summary };
+        LastCopies { refusal: refusal(&report), ..report }
+    }
+}
+
+fn refusal(found: &LastCopies) -> Option<String> {
+    let LastCopies { site, total, .. } = found;
+    let names: Vec<String> = found.images.iter().take(MAX_NAMED).map(|image| image.image.clone()).collect();
+    let images = format!("{total} {}: {}", if *total == 1 { "image" } else { "images" }, first_of(&names, *total));
+    let cause = match (found.reachable, total) {
+        (true, 0) => return None,
+        (true, _) => format!("{site} has the last copy of {images}"),
+        (false, 0) => format!("{site} can't be asked, and may have pushes that no other site has received"),
+        (false, _) => format!("{site} can't be asked, and may have the last copy of {images}"),
+    };
+    let offline = &found.offline[..found.offline.len().min(MAX_NAMED)];
+    Some(match offline {
+        [] => cause,
+        _ => {
+            format!("{cause}; copies at offline sites do not count ({})", first_of(offline, found.offline.len() as u64))
+        }
+    })
+}
+
+impl Registry {
+    /// The images that the mesh would lose with a site; `None` is this site. Changes nothing.
+    ///
+    /// # Errors
+    /// [`MeshError`], also if this site could not remove that site, or could not leave.
+    pub async fn last_copies(&self, _permit: &AdminPermit, site: Option<&str>) -> Result<LastCopies, MeshError> {
+        Ok(Box::pin(self.check_departure(self.departing_node(site)?)).await?.report())
+    }
+
+    /// Removes a site that was shut down. Without `force`, it has to answer and to have no last copy.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn retire_site(
+        &self,
+        permit: &AdminPermit,
+        site: &str,
+        force: bool,
+        request: &Arc<str>,
+    ) -> Result<RemovedSite, MeshError> {
+        let _turn = self.copies.removal.lock().await;
+        self.allow_departure(self.departing_node(Some(site))?, force).await?;
+        let removed = Box::pin(self.end_site(permit, site, SiteEndReason::Retired, request)).await?;
+        if force {
+            self.note_site(permit, site, json!({ "forced": true }), request);
+        }
+        Ok(removed)
+    }
+
+    /// Takes this site out of the mesh, and returns the name of the authority that confirmed it. Without `force`, it has
+    /// to have no last copy.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn leave_mesh(&self, permit: &AdminPermit, force: bool, request: &Arc<str>) -> Result<String, MeshError> {
+        let (act, me) = (self.act(permit.actor(), request), self.store.meta().author());
+        let by = Box::pin(self.mesh.leave(act, || self.allow_departure(me, force))).await?;
+        if force {
+            self.note_site(permit, &self.mesh.name(), json!({ "forced": true }), request);
+        }
+        Ok(by)
+    }
+
+    /// The node of a site that this one may remove, or this node if it can leave.
+    pub(super) fn departing_node(&self, site: Option<&str>) -> Result<NodeKey, MeshError> {
+        match site {
+            Some(site) => self.mesh.removable(site),
+            None => self.mesh.authorities_above().map(|_| self.store.meta().author()),
+        }
+    }
+
+    async fn allow_departure(&self, node: NodeKey, force: bool) -> Result<(), MeshError> {
+        if force {
+            return Ok(());
+        }
+        let found = Box::pin(self.check_departure(node)).await?.report();
+        let advice = if found.reachable { "Run the job hand-over" } else { "Bring it online" };
+        found.refusal.map_or(Ok(()), |cause| {
+            Err(MeshError::LastCopies(format!("{cause}. {advice} first, or accept the loss with force")))
+        })
+    }
+
+    pub(super) async fn check_departure(&self, node: NodeKey) -> Result<DepartureCheck, MeshError> {
+        let (site, checked_by) = (self.mesh.name_of(&node), self.mesh.name());
+        let summary = LastCopies { site, checked_by, reachable: true, ..LastCopies::default() };
+        let (mut found, is_here) = (DepartureCheck { summary, images: Vec::new() }, node == self.store.meta().author());
+        // A site that is out already takes nothing more with it.
+        if self.mesh.records().trust().lasting(&node).is_none()
+            || (is_here && taken_out(&self.mesh.shown().await).is_some())
+        {
+            return Ok(found);
+        }
+        let (mut survey, mut walk) = (CopySurvey::new(self, Some(node)).await, ImageWalk::default());
+        if !is_here && Box::pin(self.mesh.ping(&node.to_string())).await.is_err() {
+            survey.offline.insert(node);
+        }
+        let mut unable = BTreeSet::new();
+        while let Some(batch) = Box::pin(walk.next(self)).await.map_err(|error| MetaError::Engine(error.to_string()))? {
+            // The roster knows nothing of a site whose grant has lapsed.
+            if survey.roster.place(&node).is_some() && !survey.roster.may_hold(&node, &batch.scope) {
+                continue;
+            }
+            let only = if self.check_region(&batch.repository).is_ok() {
+                Box::pin(parts_only_at(&mut survey, &batch, node)).await
+            } else {
+                Box::pin(self.unconfirmed_parts(&survey, &batch, is_here, &mut unable)).await
+            };
+            let sizes: BTreeMap<Digest, u64> = batch.parts().map(|part| (part.digest, part.size)).collect();
+            found.summary.bytes =
+                only.iter().filter_map(|it| sizes.get(it).copied()).fold(found.summary.bytes, u64::saturating_add);
+            for image in batch.images {
+                let lost = image.parts.iter().filter(|part| only.contains(&part.digest));
+                let bytes = lost.map(|part| part.size).reduce(u64::saturating_add);
+                let problem = image.parts.is_empty().then(|| "it has too many parts to be checked".to_owned());
+                if bytes.is_none() && problem.is_none() {
+                    continue;
+                }
+                found.summary.total += 1;
+                if found.images.len() < MAX_FOUND {
+                    let shown =
+                        LastCopy { image: image.name, digest: image.digest, bytes: bytes.unwrap_or(0), problem };
+                    found.images.push(EndangeredImage {
+                        scope: batch.scope,
+                        repository: batch.repository.clone(),
+                        shown,
+                    });
+                }
+            }
+        }
+        found.summary.reachable = !survey.offline.remove(&node);
+        found.summary.offline = survey.offline_names();
+        Ok(found)
+    }
+
+    /// The parts of the images that no remaining site confirms as whole. This is for a repository that may not be in this
+    /// site's region, whose parts other sites deny having. `unable` collects the sites that give no such confirmations.
+    async fn unconfirmed_parts(
+        &self,
+        survey: &CopySurvey<'_>,
+        batch: &ImageBatch,
+        is_leaving: bool,
+        unable: &mut BTreeSet<NodeKey>,
+    ) -> BTreeSet<Digest> {
+        let (holders, mut parts) = (survey.holders(&batch.scope, &batch.repository), BTreeSet::new());
+        'images: for image in &batch.images {
+            let (scope, repository) = (batch.scope, batch.repository.clone());
+            let request = HandOverRequest { scope, repository, image: image.digest, source: None };
+            let at_stake: Vec<Digest> =
+                image.parts.iter().filter(|it| it.is_here == is_leaving).map(|it| it.digest).collect();
+            for peer in &holders {
+                if at_stake.is_empty() || unable.contains(peer) {
+                    continue;
+                }
+                match self.mesh.ask_to_take(*peer, &request, &AtomicU64::new(0)).await {
+                    Some(Ok(())) => continue 'images,
+                    Some(Err(_)) => {}
+                    None => unable.extend([*peer]),
+                }
+            }
+            parts.extend(at_stake);
+        }
+        parts
+    }
+}
+
+/// The parts of a batch that no remaining site has, and that the departing site has or can't be asked for.
+async fn parts_only_at(survey: &mut CopySurvey<'_>, batch: &ImageBatch, node: NodeKey) -> BTreeSet<Digest> {
+    let is_leaving = node == survey.roster.me();
+    // If this site goes, the parts that are here are at stake. If it stays, the others are.
+    let mut copies: BTreeMap<Digest, usize> =
+        batch.parts().filter(|part| part.is_here == is_leaving).map(|part| (part.digest, 0)).collect();
+    survey.add_copies(batch, &mut copies, 1).await;
+    let mut only: Vec<Digest> = copies.into_iter().filter(|(_, count)| *count == 0).map(|(part, _)| part).collect();
+    if !is_leaving
+        && !survey.offline.contains(&node)
+        && let Some((_, held)) = survey.ask(batch.scope, vec![(node, only.clone())]).await.pop()
+    {
+        only = held;
+    }
+    only.into_iter().collect()
+}

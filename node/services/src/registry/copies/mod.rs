@@ -1,0 +1,42 @@
+//! Copies of images across the mesh: counting them, and keeping the last one when a site goes.
+//!
+//! Copies are counted for each manifest and blob, so platforms and signatures may be at different sites. Only a site's
+//! answer counts as a copy; hints decide who is asked first.
+//!
+//! - `survey`: walks the images, and asks sites for their parts;
+//! - `count`: the background count for `status`, `doctor`, the list of problems and the metrics;
+//! - `departure`: the last copies of a site, and the refusal to let it go;
+//! - `hand_over`: the job that moves them to other sites;
+//! - `receive`: the receiver's side of that.
+//!
+//! State: [`CopiesState`].
+
+mod count;
+mod departure;
+mod hand_over;
+mod receive;
+mod survey;
+
+use ground::cost::Mutex;
+use tokio::sync::Semaphore;
+use wire::copies::CopyCounts;
+
+pub(super) use hand_over::HandOverJob;
+
+/// Images that this site receives at the same time.
+const RECEIVING: usize = 4;
+
+/// The last count, and the limits on concurrent work.
+#[derive(Debug)]
+pub(super) struct CopiesState {
+    counts: Mutex<Option<CopyCounts>>,
+    receiving: Semaphore,
+    /// Held from the check of a site until its removal, so that two removals do not rely on each other's copies.
+    removal: tokio::sync::Mutex<()>,
+}
+
+impl Default for CopiesState {
+    fn default() -> Self {
+        Self { counts: Mutex::default(), receiving: Semaphore::new(RECEIVING), removal: tokio::sync::Mutex::default() }
+    }
+}

@@ -1,0 +1,119 @@
+//! The receiver's side of a hand-over: fetches every part of an image. No state.
+
+use std::collections::BTreeSet;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use protocol::Digest;
+use protocol::identity::NodeKey;
+
+use crate::fetch::{DownloadPace, FetchError, SourceFuture};
+use crate::mesh::hand_over::{HandOverOutcome, HandOverRequest};
+use crate::registry::Registry;
+use crate::registry::placement::ImageParts;
+
+/// How long the records of an image that was just pushed may take to arrive, and the time between two looks.
+const RECORDS_ARRIVE: Duration = Duration::from_secs(10);
+const LOOK: Duration = Duration::from_millis(200);
+
+/// Full speed, from the departing site first. Unlike a pull, it leaves the link to clients that wait.
+#[derive(Debug)]
+struct HandOverPace {
+    source: NodeKey,
+    received: Arc<AtomicU64>,
+}
+
+impl DownloadPace for HandOverPace {
+    fn rank(&self) -> (i32, u64) {
+        (i32::MAX, u64::MAX)
+    }
+
+    fn allow(&self, left: u64) -> SourceFuture<'_, u64> {
+        Box::pin(std::future::ready(Ok(left)))
+    }
+
+    fn give_back(&self, _: u64) {}
+
+    fn arrived(&self, _: &Digest, _: u64, bytes: u64) {
+        self.received.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    fn halted(&self) -> Pin<Box<dyn Future<Output = String> + Send + '_>> {
+        Box::pin(std::future::pending())
+    }
+
+    fn preferred(&self) -> Option<NodeKey> {
+        Some(self.source)
+    }
+}
+
+impl Registry {
+    /// Makes an image whole here, if the request names a source, and says whether it is. `received` counts the bytes.
+    pub(in crate::registry) async fn receive_image(
+        &self,
+        request: HandOverRequest,
+        received: Arc<AtomicU64>,
+    ) -> HandOverOutcome {
+        let _turn = self.copies.receiving.acquire().await.map_err(|closed| closed.to_string())?;
+        let mut parts = self.requested_parts(&request).await?;
+        if let Some(source) = request.source {
+            let end = self.clock.monotonic() + RECORDS_ARRIVE;
+            while parts.parts.is_empty() && self.clock.monotonic() < end {
+                self.clock.sleep(LOOK).await;
+                parts = self.requested_parts(&request).await?;
+            }
+            let (pace, mut tried) = (Arc::new(HandOverPace { source, received }), BTreeSet::new());
+            // A manifest that has arrived may name more parts than its record.
+            while Box::pin(self.fetch_untried(&request, &parts, &pace, &mut tried)).await? {
+                parts = self.requested_parts(&request).await?;
+            }
+        }
+        match (parts.is_whole(), parts.missing().count()) {
+            (true, _) => Ok(()),
+            (false, 0) => Err("it has not received the push".into()),
+            (false, missing) => Err(format!("it found no source for {missing} of {} parts", parts.parts.len())),
+        }
+    }
+
+    /// The parts of the image, if this site may keep it. Empty while its project or its records are unknown here.
+    async fn requested_parts(&self, request: &HandOverRequest) -> Result<ImageParts, String> {
+        let name = &request.repository;
+        if self.is_leaving() {
+            return Err("it is leaving the mesh".into());
+        } else if self.directory.read(|book| Some(book.project(&name.project())?.scope)) != Some(request.scope) {
+            return Ok(ImageParts::default());
+        }
+        self.check_region(name).map_err(|refusal| refusal.to_string())?;
+        self.image_parts(name, request.image, &BTreeSet::new()).await.map_err(|error| error.to_string())
+    }
+
+    /// Fetches the missing parts that were not tried yet, and returns whether there were any. A part that no site has does
+    /// not keep the others from being saved.
+    async fn fetch_untried(
+        &self,
+        request: &HandOverRequest,
+        parts: &ImageParts,
+        pace: &Arc<HandOverPace>,
+        tried: &mut BTreeSet<Digest>,
+    ) -> Result<bool, String> {
+        let missing: Vec<_> = parts.missing().filter(|part| tried.insert(part.digest)).copied().collect();
+        if missing.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.upkeep.parts.room.spare() {
+            return Err("it has too little disk space".into());
+        }
+        for part in &missing {
+            let pace: Arc<dyn DownloadPace> = Arc::<HandOverPace>::clone(pace);
+            let fetched = if part.is_manifest {
+                self.fetch.paced_manifest(&request.repository, &part.digest, pace).await
+            } else {
+                Box::pin(self.fetch.paced_blob(&request.repository, &part.digest, pace)).await
+            };
+            match fetched {
+                Ok(()) | Err(FetchError::Absent | FetchError::Unreachable(_)) => {}
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Ok(!missing.is_empty())
+    }
+}

@@ -1,0 +1,249 @@
+//! Walks the images that this site knows, and asks other sites for their parts. State: one walk, one survey.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use mesh::exchange::MAX_ASKED;
+use mesh::member::CandidateGround;
+use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
+use protocol::roster::Roster as _;
+use protocol::{Digest, RepositoryName};
+use tokio::sync::mpsc;
+
+use crate::directory::PlacementRules;
+use crate::mesh::keep::KeepRequest;
+use crate::mesh::roster::SiteRoster;
+use crate::registry::holders::{ANSWER, has_parts};
+use crate::registry::placement::ImagePart;
+use crate::registry::{InternalFault, Page, Registry, ShelfError};
+
+/// Repositories that are listed at once.
+const PAGE: usize = 256;
+
+/// A batch ends once its images have this many parts.
+const BATCH_PARTS: usize = 4096;
+
+/// Sites that are asked at the same time.
+const AT_ONCE: usize = 16;
+
+/// An image with all its platforms and accessories.
+pub(super) struct ListedImage {
+    pub(super) digest: Digest,
+    /// With its first tag, or else with its digest.
+    pub(super) name: String,
+    /// Empty if it has too many.
+    pub(super) parts: Vec<ImagePart>,
+}
+
+/// Some images of one repository.
+pub(super) struct ImageBatch {
+    pub(super) scope: ScopeId,
+    pub(super) repository: RepositoryName,
+    pub(super) images: Vec<ListedImage>,
+}
+
+impl ImageBatch {
+    pub(super) fn parts(&self) -> impl Iterator<Item = &ImagePart> {
+        self.images.iter().flat_map(|image| &image.parts)
+    }
+}
+
+/// A walk over the images of all projects except proxy caches, whose upstreams have their content.
+#[derive(Default)]
+pub(super) struct ImageWalk {
+    repositories: VecDeque<RepositoryName>,
+    after: Option<String>,
+    is_on_last_page: bool,
+    current: Option<(ScopeId, RepositoryName)>,
+    /// The images of the current repository that are still to come, with their names.
+    images: VecDeque<(Digest, String)>,
+}
+
+impl ImageWalk {
+    pub(super) async fn next(&mut self, registry: &Registry) -> Result<Option<ImageBatch>, ShelfError> {
+        while self.images.is_empty() {
+            if !self.next_repository(registry).await? {
+                return Ok(None);
+            }
+        }
+        let Some((scope, repository)) = self.current.clone() else { return Ok(None) };
+        let (mut images, mut size, all_platforms) = (Vec::new(), 0, BTreeSet::new());
+        while size < BATCH_PARTS {
+            let Some((digest, name)) = self.images.pop_front() else { break };
+            let parts = match registry.image_parts(&repository, digest, &all_platforms).await {
+                // Deleted since it was listed.
+                Ok(found) if found.parts.is_empty() => continue,
+                Ok(found) => found.parts,
+                Err(ShelfError::TooMany { .. }) => Vec::new(),
+                Err(error) => return Err(error),
+            };
+            size += parts.len().max(1);
+            images.push(ListedImage { digest, name, parts });
+        }
+        Ok(Some(ImageBatch { scope, repository, images }))
+    }
+
+    /// Lists the images of the next repository. Returns whether there was one.
+    async fn next_repository(&mut self, registry: &Registry) -> Result<bool, ShelfError> {
+        ground::workers::breathe().await;
+        if self.repositories.is_empty() && !self.is_on_last_page {
+            let page = registry.store.meta().repositories(Page { after: self.after.take(), limit: PAGE }).await;
+            let page = page.map_err(InternalFault::from)?;
+            (self.after, self.is_on_last_page) = (page.items.last().map(ToString::to_string), !page.more);
+            self.repositories = page.items.into();
+        }
+        let Some(name) = self.repositories.pop_front() else { return Ok(false) };
+        let project = registry.directory.read(|book| book.project(&name.project()).cloned());
+        if let Some(project) = project.filter(|project| project.proxied.is_none()) {
+            let inventory = Box::pin(registry.inventory(&PlacementRules::default(), &name)).await?;
+            for image in inventory.images {
+                let reference =
+                    image.tags.first().map_or_else(|| format!("@{}", image.digest), |tag| format!(":{tag}"));
+                self.images.push_back((image.digest, format!("{name}{reference}")));
+            }
+            self.current = Some((project.scope, name));
+        }
+        Ok(true)
+    }
+}
+
+/// The questions of one walk to other sites.
+pub(super) struct CopySurvey<'a> {
+    registry: &'a Registry,
+    pub(super) roster: Arc<SiteRoster>,
+    /// The site that is about to go. With one, only the copies of sites that stay and may keep them count.
+    departing: Option<NodeKey>,
+    /// The other sites, the connected ones first.
+    peers: Vec<NodeKey>,
+    /// Sites that did not answer, and are not asked again.
+    pub(super) offline: BTreeSet<NodeKey>,
+    /// Sites that have said that they are not leaving.
+    staying: BTreeSet<NodeKey>,
+}
+
+impl<'a> CopySurvey<'a> {
+    pub(super) async fn new(registry: &'a Registry, departing: Option<NodeKey>) -> Self {
+        let peers = registry.mesh.neighbours(|peer| Some(*peer) != departing).await;
+        let roster = registry.mesh.records().present();
+        Self { registry, roster, departing, peers, offline: BTreeSet::new(), staying: BTreeSet::new() }
+    }
+
+    /// The other sites whose copies of a repository count.
+    pub(super) fn holders(&self, scope: &ScopeId, repository: &RepositoryName) -> Vec<NodeKey> {
+        let may_keep = |peer: &NodeKey| {
+            self.roster.may_hold(peer, scope)
+                && (self.departing.is_none() || self.registry.check_region_of(peer, repository).is_ok())
+        };
+        self.peers.iter().copied().filter(may_keep).collect()
+    }
+
+    pub(super) fn offline_names(&self) -> Vec<String> {
+        let names: BTreeSet<String> = self.offline.iter().map(|peer| self.registry.mesh.name_of(peer)).collect();
+        names.into_iter().collect()
+    }
+
+    /// Adds the copies at other sites to those parts of a batch that `copies` lists, until each has `enough`. Likely
+    /// holders are asked first, and all others only for parts without any copy: so a healthy mesh dials few sites.
+    pub(super) async fn add_copies(&mut self, batch: &ImageBatch, copies: &mut BTreeMap<Digest, usize>, enough: usize) {
+        let holders = self.holders(&batch.scope, &batch.repository);
+        let likely = self.likely_parts(batch, &holders, copies).await;
+        for (asks_likely, needed) in [(true, enough), (false, 1)] {
+            for group in holders.chunks(AT_ONCE) {
+                let mut questions = Vec::new();
+                for peer in group.iter().filter(|peer| !self.offline.contains(peer)) {
+                    let is_likely = |part: &Digest| likely.get(peer).is_some_and(|parts| parts.contains(part));
+                    let open = copies.iter().filter(|(part, count)| **count < needed && is_likely(part) == asks_likely);
+                    questions.push((*peer, open.map(|(part, _)| *part).collect()));
+                }
+                for (peer, held) in self.ask(batch.scope, questions).await {
+                    if !held.is_empty() && self.is_staying(peer, batch).await {
+                        held.into_iter().for_each(|part| *copies.entry(part).or_default() += 1);
+                    }
+                }
+            }
+        }
+    }
+
+    /// For each site, the parts of the images that it announces or has pushed. An authority may well have any.
+    async fn likely_parts(
+        &self,
+        batch: &ImageBatch,
+        holders: &[NodeKey],
+        wanted: &BTreeMap<Digest, usize>,
+    ) -> BTreeMap<NodeKey, BTreeSet<Digest>> {
+        let mut likely = BTreeMap::<NodeKey, BTreeSet<Digest>>::new();
+        let Some(member) = self.registry.mesh.member() else { return likely };
+        let authorities: Vec<NodeKey> = holders.iter().copied().filter(|peer| self.roster.administers(peer)).collect();
+        for image in &batch.images {
+            if !image.parts.iter().any(|part| wanted.contains_key(&part.digest)) {
+                continue;
+            }
+            let pushers = self.registry.fetch.pushers_of(&batch.repository, &image.digest).await.unwrap_or_default();
+            let candidates = member.candidates(batch.scope, vec![image.digest]).await.into_iter();
+            let hinted = candidates.filter(|(_, ground)| *ground == CandidateGround::Hint).map(|(peer, _)| peer);
+            for peer in hinted.chain(pushers).chain(authorities.iter().copied()) {
+                likely.entry(peer).or_default().extend(image.parts.iter().map(|part| part.digest));
+            }
+        }
+        likely
+    }
+
+    /// Asks sites at the same time, and returns the parts that each has. One that does not answer is noted as offline.
+    pub(super) async fn ask(
+        &mut self,
+        scope: ScopeId,
+        mut questions: Vec<(NodeKey, Vec<Digest>)>,
+    ) -> Vec<(NodeKey, Vec<Digest>)> {
+        questions.retain(|(_, parts)| !parts.is_empty());
+        let (answers, mut answered) = mpsc::channel(questions.len().max(1));
+        for (peer, parts) in questions {
+            self.offline.insert(peer);
+            let (registry, answers) = (self.registry.clone(), answers.clone());
+            self.registry.scope.spawn("copies at a site", async move {
+                let held = tokio::select! {
+                    held = Box::pin(parts_at(&registry, peer, scope, &parts)) => held,
+                    () = registry.scope.stopping() => None,
+                };
+                if let Some(held) = held {
+                    let _ = answers.send((peer, held)).await;
+                }
+            });
+        }
+        drop(answers);
+        let mut all = Vec::new();
+        while let Some((peer, held)) = answered.recv().await {
+            self.offline.remove(&peer);
+            all.push((peer, held));
+        }
+        all
+    }
+
+    /// Whether a site's copies outlast the departure. A site that is leaving gives no promise, not even one of no blobs;
+    /// and it says so before it asks others. So two sites that leave together never both rely on the other.
+    async fn is_staying(&mut self, peer: NodeKey, batch: &ImageBatch) -> bool {
+        if self.departing.is_none() || self.staying.contains(&peer) {
+            return true;
+        }
+        let manifests = batch.images.iter().take(1).map(|image| (image.digest, Vec::new())).collect();
+        let request = KeepRequest { scope: batch.scope, repository: batch.repository.clone(), manifests };
+        match self.registry.mesh.ask_to_keep(peer, &request).await.first() {
+            Some(is_given) => self.staying.extend(is_given.then_some(peer)),
+            None => self.offline.extend([peer]),
+        }
+        self.staying.contains(&peer)
+    }
+}
+
+/// Those of the parts that a site has; `None` if it does not answer.
+async fn parts_at(registry: &Registry, peer: NodeKey, scope: ScopeId, parts: &[Digest]) -> Option<Vec<Digest>> {
+    let (member, mut held) = (registry.mesh.member()?, Vec::new());
+    for some in parts.chunks(MAX_ASKED) {
+        let had = tokio::select! {
+            had = has_parts(member, peer, scope, some) => had?,
+            () = registry.clock.sleep(ANSWER) => return None,
+        };
+        held.extend(some.iter().zip(had).filter(|(_, had)| *had).map(|(part, _)| *part));
+    }
+    Some(held)
+}

@@ -1,0 +1,14 @@
+//! The problems of images that have too few copies. Pure.
+
+use wire::copies::{CopyCounts, CopyFinding};
+use wire::overview::ProblemKind;
+
+use super::problem::{Problem, sentence};
+
+pub(super) fn problems(counts: &CopyCounts) -> Vec<Problem> {
+    let problem = |CopyFinding { summary, examples, finding }| {
+        Problem::found(ProblemKind::Copies, &finding, sentence(&summary), &finding.fix)
+            .because([format!("This concerns {examples}")])
+    };
+    counts.findings().into_iter().map(problem).collect()
+}

@@ -1,0 +1,112 @@
+<!-- Retires a site: lists the images that only it has, and hands them over first. -->
+<script lang="ts">
+  import { onDestroy } from 'svelte';
+  import { api, ApiError, at, body, type Api } from '@/api/client';
+  import { notify } from '@/frame/feedback.svelte';
+  import { bytes } from '@/frame/format';
+  import { resource } from '@/frame/resource.svelte';
+  import { Check, Dialog, Field, Form, Meter, Notice } from '@/parts';
+  import t from '@text/copies';
+  import common from '@text/frame';
+  import mesh from '@text/mesh';
+
+  let { name, onclose }: { name: string; onclose: () => void } = $props();
+
+  const SHOWN = 10;
+  const check = resource(() => body(api.POST('/mesh/last-copies', { body: { site: name } })), { immutable: true });
+  let remaining = $state.raw<Api['LastCopies']>();
+  let progress = $state.raw<Api['JobProgress'] | null>();
+  let typed = $state('');
+  let force = $state(false);
+  let isOpen = true;
+  onDestroy(() => (isOpen = false));
+
+  const found = $derived(remaining ?? check.data);
+  // An authority before 0.4 has neither the route nor the field `force`.
+  const isOld = $derived(check.error?.status === 404);
+  const handsOver = $derived(!remaining && !!found?.reachable && found.total > 0);
+  const needsForce = $derived(found ? !!found.refusal && !handsOver : !!check.error);
+  const isReady = $derived(needsForce ? force : !!found);
+
+  async function handOver(site: string) {
+    let job = await body(
+      api.POST('/mesh/jobs', { body: { kind: 'hand-over', parameters: { site: name } }, ...at(site) }),
+    );
+    while (isOpen && (job.state === 'waiting' || job.state === 'running')) {
+      progress = job.progress;
+      await new Promise((next) => setTimeout(next, 500));
+      job = await body(api.GET('/mesh/jobs/{job}', { params: { path: { job: job.id! } }, ...at(site) }));
+    }
+    if (job.state !== 'succeeded') throw new ApiError(0, job.error ?? t.stopped);
+    return (job.result as { remaining: Api['LastCopies'] }).remaining;
+  }
+
+  async function retire() {
+    if (handsOver) {
+      remaining = await handOver(found!.checked_by).finally(() => (progress = undefined));
+      if (remaining.refusal || !isOpen) return;
+    }
+    await api.POST('/mesh/endings', { body: { site: name, how: 'retired', force: (force && !isOld) || undefined } });
+    notify(mesh.retired(name));
+    onclose();
+  }
+</script>
+
+<Dialog title={mesh.retireTitle(name)} wide {onclose}>
+  <Form
+    submit={handsOver ? t.handOverAndRetire : mesh.retire}
+    action={retire}
+    danger
+    disabled={typed.trim() !== name || !isReady}
+    oncancel={onclose}
+  >
+    <p>{t.lead}</p>
+    <div class="stack tight" role="status">
+      {#if !found}
+        {#if check.error}
+          <Notice tone="error">{isOld ? t.unchecked : check.error.message}</Notice>
+        {:else}
+          <p class="muted">{t.checking}</p>
+        {/if}
+      {:else if !found.refusal}
+        <Notice tone="good">{t.none}</Notice>
+      {:else if !found.reachable}
+        <Notice tone="error">{t.unreachable(found.total)}</Notice>
+      {:else if handsOver}
+        <Notice tone="warning">{t.toHandOver(found.total)}</Notice>
+      {:else}
+        <Notice tone="error">{t.notHandedOver(found.total)}</Notice>
+      {/if}
+    </div>
+    {#if found?.total}
+      <ul>
+        {#each found.images.slice(0, SHOWN) as { image, bytes: size, problem }, index (index)}
+          <li>
+            {image} <span class="muted nowrap">{bytes(size)}</span>
+            {#if problem}<div class="muted small">{problem}</div>{/if}
+          </li>
+        {/each}
+        {#if found.total > SHOWN}<li class="muted">{t.andMore(found.total - SHOWN)}</li>{/if}
+      </ul>
+      {#if found.offline.length}<p class="muted">{t.offline(found.offline)}</p>{/if}
+    {/if}
+    {#if progress?.total}
+      <Meter
+        value={progress.done}
+        max={progress.total}
+        text={t.progress(progress.done, progress.total)}
+        warns={false}
+      />
+    {/if}
+    {#if needsForce}<Check label={t.force} bind:checked={force} />{/if}
+    <Field label={common.typeToConfirm(name)} bind:value={typed} />
+  </Form>
+</Dialog>
+
+<style>
+  ul {
+    margin: 0;
+    padding-left: 1.25rem;
+    overflow-wrap: anywhere;
+  }
+</style>

@@ -1,0 +1,42 @@
+// Retiring a site that has the last copy of an image.
+import { expect, open, test } from './kit';
+import { pushImage } from './kit/images';
+
+test('a running site hands its last copies over, and an offline one is retired only by force', async ({
+  page,
+  nodes,
+}) => {
+  const office = await nodes.first();
+  const shop = await nodes.join(office, 'shop');
+  const van = await nodes.join(office, 'van');
+  for (const site of [shop, van]) {
+    await pushImage(site, `library/${site.name}:1`, { steps: [[`RUN at ${site.name}`, 200_000]] });
+    await office.learns(`/v2/library/${site.name}/manifests/1`);
+  }
+  await van.stop();
+  const dialog = page.getByRole('dialog');
+  async function begin(name: string) {
+    await open(page, office, `/mesh/sites/${name}`);
+    await page.getByRole('button', { name: 'Retire' }).click();
+    await page.getByLabel(`Type ${name} to confirm`).fill(name);
+    await expect(dialog.getByRole('listitem').filter({ hasText: `library/${name}:1` })).toBeVisible({
+      timeout: 60_000,
+    });
+  }
+
+  await begin('van');
+  await expect(dialog).toContainText('This site is offline');
+  await expect(dialog.getByRole('button', { name: 'Retire' })).toBeDisabled();
+  await dialog.getByLabel('Retire it anyway').check();
+  await dialog.getByRole('button', { name: 'Retire' }).click();
+  await expect(page.getByText('Removed', { exact: true })).toBeVisible();
+
+  await begin('shop');
+  await dialog.getByRole('button', { name: 'Hand over and retire' }).click();
+  await expect(page.getByText('Removed', { exact: true })).toBeVisible();
+  expect(await office.run('mesh', 'image', 'library/shop:1', '--output', 'json')).toContain('"whole"');
+
+  await open(page, office, '/');
+  const problem = page.getByRole('listitem').filter({ hasText: '1 image has no copy at any site.' });
+  await expect(problem).toContainText('library/van:1', { timeout: 60_000 });
+});
