@@ -25,7 +25,7 @@ test('a running site hands its last copies over, and an offline one is retired o
   }
 
   await begin('van');
-  await expect(dialog).toContainText('This site is offline');
+  await expect(dialog).toContainText('The site is offline');
   await expect(dialog.getByRole('button', { name: 'Retire' })).toBeDisabled();
   await dialog.getByLabel('Retire it anyway').check();
   await dialog.getByRole('button', { name: 'Retire' }).click();

@@ -2,12 +2,12 @@ const images = (count: number) => `${count} ${count === 1 ? 'image' : 'images'}`
 
 export default {
   lead: 'The site can’t connect again. What it pushed stays valid.',
-  checking: 'Looking for images that only this site has…',
-  none: 'This site has no last copy of any image.',
-  toHandOver: (count: number) => `This site has the last copy of ${images(count)}. Other sites get a copy first.`,
-  notHandedOver: (count: number) => `${images(count)} could not be handed over. Only this site has a copy.`,
+  checking: 'Looking for images that only the site has…',
+  none: 'The site has no last copy of any image.',
+  toHandOver: (count: number) => `The site has the last copy of ${images(count)}. Other sites get a copy first.`,
+  notHandedOver: (count: number) => `${images(count)} could not be handed over. Only the site has a copy.`,
   unreachable: (count: number) =>
-    'This site is offline, and may have pushes that no other site has received.' +
+    'The site is offline, and may have pushes that no other site has received.' +
     (count ? ` No site that answers has a copy of ${images(count)}.` : ''),
   unchecked: 'The authority is too old to check for last copies.',
   offline: (sites: string[]) => `Offline, so their copies do not count: ${sites.join(', ')}.`,
