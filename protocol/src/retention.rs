@@ -1,16 +1,25 @@
 //! Which images of a repository stay, and why: a function of the rules, the images, their pulls and the time. No state.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::placement::PlacedImage;
+use crate::placement::{PlacedImage, latest};
 use crate::record::governed::{KeepLimit, RetentionRule};
 use crate::selection::{TagSelector, attachment_subject};
 use crate::{Digest, Timestamp};
 
 /// An image that any site pulled within this time stays, whatever the rules say.
 pub const IN_USE: Duration = Duration::from_secs(30 * 86_400);
+
+/// A copy that came with an older age stays for this time, so that it can be put to use.
+pub const COPY_GRACE: Duration = Duration::from_secs(7 * 86_400);
+
+/// A copy that follows the push at its source within this time is like that push, and gets no [`COPY_GRACE`].
+const COPY_LAG: Duration = Duration::from_secs(3600);
+
+/// The media types of the configurations of container images.
+const IMAGE_CONFIGS: [&str; 2] =
+    ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
 
 /// The last pull of each image at any site.
 pub type LastPulls = BTreeMap<Digest, Timestamp>;
@@ -24,6 +33,8 @@ pub enum KeptBecause<'a> {
     UnclearRule(&'a RetentionRule),
     /// A site pulled it at this time, within [`IN_USE`].
     Pulled(Timestamp),
+    /// It was copied here within [`COPY_GRACE`].
+    Copied,
     /// It is a signature or the like of an image that is in another repository, or gone.
     Attachment,
     /// It was pushed after the run began.
@@ -61,7 +72,23 @@ impl RetentionRules {
     /// Whether a rule is about a repository, named without its project. Nothing is deleted in other repositories.
     #[must_use]
     pub fn cover(&self, path: &str) -> bool {
-        self.rules.iter().any(|(_, selector)| selector.covers_repository(path))
+        self.about(path).next().is_some()
+    }
+
+    /// Whether a rule counts the images of a repository. It then needs their artifact types.
+    #[must_use]
+    pub fn count_in(&self, path: &str) -> bool {
+        self.about(path).any(|(rule, _)| matches!(rule.limit, KeepLimit::Newest(1..) | KeepLimit::LastPulled(1..)))
+    }
+
+    /// A tag of an image that looks like a version, and that a rule's range leaves out because it does not count as one.
+    #[must_use]
+    pub fn overlooked_tag<'a>(&self, path: &str, tags: &'a [String]) -> Option<&'a String> {
+        tags.iter().find(|tag| self.about(path).any(|(_, selector)| selector.overlooks_tag(tag)))
+    }
+
+    fn about(&self, path: &str) -> impl Iterator<Item = &(RetentionRule, TagSelector)> {
+        self.rules.iter().filter(move |(_, selector)| selector.covers_repository(path))
     }
 
     /// The age of the oldest pull that can matter.
@@ -85,17 +112,20 @@ impl RetentionRules {
         now: Timestamp,
     ) -> Vec<Option<KeptBecause<'_>>> {
         let mut verdicts = vec![None; images.len()];
-        for (rule, selector) in self.rules.iter().filter(|(_, selector)| selector.covers_repository(path)) {
+        for (rule, selector) in self.about(path) {
             for at in kept_by(rule, selector, images, pulls, now) {
                 verdicts[at].get_or_insert(KeptBecause::Rule(rule));
             }
         }
         for (image, verdict) in images.iter().zip(&mut verdicts).filter(|(_, verdict)| verdict.is_none()) {
             let pulled = pulls.get(&image.digest).filter(|at| now.since(**at) <= IN_USE);
+            let is_fresh_copy =
+                image.pushed.since(image.first_pushed) > COPY_LAG && now.since(image.pushed) < COPY_GRACE;
             *verdict = pulled
                 .map(|at| KeptBecause::Pulled(*at))
                 .or_else(|| is_attachment(image).then_some(KeptBecause::Attachment))
                 .or_else(|| (image.pushed > now).then_some(KeptBecause::PushedMeanwhile))
+                .or_else(|| is_fresh_copy.then_some(KeptBecause::Copied))
                 .or_else(|| self.unclear.as_ref().map(KeptBecause::UnclearRule));
         }
         verdicts
@@ -106,7 +136,26 @@ fn is_attachment(image: &PlacedImage) -> bool {
     !image.tags.is_empty() && image.tags.iter().all(|tag| attachment_subject(tag).is_some())
 }
 
-/// The indexes of the images that one rule keeps. Equal times are ordered by digest, so all sites choose alike.
+/// The artifact type of a chart or the like; `None` for a container image.
+fn kind_of(image: &PlacedImage) -> Option<&str> {
+    image.types.get(1).map(String::as_str).filter(|kind| !IMAGE_CONFIGS.contains(kind))
+}
+
+/// As [`latest`], with a count for each kind of artifact: charts do not push images out.
+fn latest_of_each_kind(
+    images: &[PlacedImage],
+    selected: impl IntoIterator<Item = usize>,
+    count: u32,
+    time: impl Fn(&PlacedImage) -> Timestamp,
+) -> Vec<usize> {
+    let mut kinds = BTreeMap::<_, Vec<usize>>::new();
+    for at in selected {
+        kinds.entry(kind_of(&images[at])).or_default().push(at);
+    }
+    kinds.into_values().flat_map(|of_kind| latest(images, of_kind, count, &time)).collect()
+}
+
+/// The positions of the images that one rule keeps.
 fn kept_by(
     rule: &RetentionRule,
     selector: &TagSelector,
@@ -119,24 +168,28 @@ fn kept_by(
             if image.tags.is_empty() { rule.untagged } else { image.tags.iter().any(|tag| selector.selects_tag(tag)) };
         by_tags && !is_attachment(image) && rule.labels.iter().all(|label| image.labels.contains(label))
     };
-    let mut selected: Vec<usize> = (0..images.len()).filter(|at| is_selected(&images[*at])).collect();
-    let pushed = |at: &usize| (images[*at].pushed, images[*at].digest);
-    let pulled = |at: &usize| pulls.get(&images[*at].digest).copied();
+    let selected = (0..images.len()).filter(|at| is_selected(&images[*at]));
+    let pulled = |image: &PlacedImage| pulls.get(&image.digest).copied();
     let is_within = |seconds, then| now.since(then) < Duration::from_secs(seconds);
     match rule.limit {
-        KeepLimit::All => {}
-        KeepLimit::Newest(count) => {
-            selected.sort_unstable_by_key(|at| Reverse(pushed(at)));
-            selected.truncate(count as usize);
-        }
+        KeepLimit::All => selected.collect(),
+        KeepLimit::Newest(count) => latest_of_each_kind(images, selected, count, |image| image.first_pushed),
+        // A push is the first use. The second count keeps a run of unused builds from displacing what was pulled.
         KeepLimit::LastPulled(count) => {
-            selected.sort_by_cached_key(|at| Reverse((pulled(at), pushed(at))));
-            selected.truncate(count as usize);
+            let last_pull = |image: &PlacedImage| pulled(image).unwrap_or_default();
+            let ever_pulled = selected.clone().filter(|at| pulled(&images[*at]).is_some());
+            let mut kept = latest_of_each_kind(images, selected, count, |it| last_pull(it).max(it.first_pushed));
+            kept.extend(latest_of_each_kind(images, ever_pulled, count, last_pull));
+            kept
         }
-        KeepLimit::PushedWithin(seconds) => selected.retain(|at| is_within(seconds, images[*at].pushed)),
-        KeepLimit::PulledWithin(seconds) => selected.retain(|at| pulled(at).is_some_and(|at| is_within(seconds, at))),
+        KeepLimit::PushedWithin(seconds) => {
+            selected.filter(|at| is_within(seconds, images[*at].first_pushed)).collect()
+        }
+        KeepLimit::PulledWithin(seconds) => {
+            let last_use = |image: &PlacedImage| pulled(image).unwrap_or_default().max(image.pushed);
+            selected.filter(|at| is_within(seconds, last_use(&images[*at]))).collect()
+        }
     }
-    selected
 }
 
 #[cfg(test)]
@@ -168,6 +221,8 @@ mod tests {
             labels: ["good".to_owned()].into_iter().filter(|_| *name == "v2.0").collect(),
             types: Vec::new(),
             pushed: days_ago(*pushed),
+            first_pushed: days_ago(*pushed),
+            indexes: Vec::new(),
         };
         let images: Vec<_> = all.iter().map(image).collect();
         let pulls = all.iter().zip(&images).filter_map(|(one, image)| Some((image.digest, days_ago(one.2?)))).collect();
@@ -188,9 +243,9 @@ mod tests {
             (vec![limit(KeepLimit::Newest(0))], "used"),
             (vec![limit(KeepLimit::Newest(1))], "used dev"),
             (vec![RetentionRule { untagged: true, ..limit(KeepLimit::Newest(1)) }], "used -"),
-            (vec![limit(KeepLimit::LastPulled(2))], "v1.0 used"),
+            (vec![limit(KeepLimit::LastPulled(2))], "v1.0 used dev"),
             (vec![limit(KeepLimit::PushedWithin(85 * DAY))], "v2.0 used dev"),
-            (vec![limit(KeepLimit::PulledWithin(60 * DAY))], "v1.0 used"),
+            (vec![limit(KeepLimit::PulledWithin(60 * DAY))], "v1.0 used dev"),
             (vec![select(TagSelection { tags: set("{v1*,dev}"), ..any() })], "v1.0 used dev"),
             (vec![select(TagSelection { except_tags: set("v*"), ..any() })], "used dev"),
             (vec![select(TagSelection { versions: ">=2".into(), ..any() })], "v2.0 used"),
@@ -210,6 +265,58 @@ mod tests {
             ),
         ] {
             assert_eq!(kept(rules.clone()), expected, "{rules:?}");
+        }
+    }
+
+    /// Images from words `NAME:AGE`, with the age in days. `NAME:AGE/ARRIVAL` is a copy, and `NAME<A<B` a child of A and B.
+    fn images_of(words: &str) -> Vec<PlacedImage> {
+        let image = |word: &str| {
+            let (names, days) = word.split_once(':').unwrap();
+            let (age, arrival) = days.split_once('/').unwrap_or((days, days));
+            let mut names = names.split('<');
+            let name = names.next().unwrap();
+            let kind = if name.starts_with("chart") { "application/chart" } else { IMAGE_CONFIGS[0] };
+            PlacedImage {
+                digest: Digest::sha256(name.as_bytes()),
+                tags: vec![name.to_owned()],
+                labels: Vec::new(),
+                types: vec!["application/manifest".to_owned(), kind.to_owned()],
+                pushed: days_ago(arrival.parse().unwrap()),
+                first_pushed: days_ago(age.parse().unwrap()),
+                indexes: names.map(|index| Digest::sha256(index.as_bytes())).collect(),
+            }
+        };
+        words.split(' ').map(image).collect()
+    }
+
+    #[test]
+    fn counts_go_by_age_and_release_and_a_second_run_deletes_nothing() {
+        use KeepLimit::{LastPulled, Newest, PulledWithin, PushedWithin};
+        let releases = "1a<1:10 1b<1:10 1:9 2a<2:8 2b<2:8 2:7 3a<3:6 3b<3:6 3:5";
+        for (limit, pattern, images, expected) in [
+            (Newest(2), "*", "a:90/10 b:20/12 c:30/11", "b c"),
+            (Newest(2), "*", "1.8.0:9 1.9.0:9 1.10.0:9 1.11.0:9", "1.10.0 1.11.0"),
+            (Newest(1), "*", "promoted:90/6 forgotten:90/7 old:2 new:1", "promoted new"),
+            (PushedWithin(30 * DAY), "*", "old:90/10 new:20/10", "new"),
+            (PulledWithin(30 * DAY), "*", "old:31 new:29 copy:90/10", "new copy"),
+            (LastPulled(1), "*", "old:2 new:1", "new"),
+            (Newest(2), "*", releases, "2a 2b 2 3a 3b 3"),
+            (LastPulled(2), "*", releases, "2a 2b 2 3a 3b 3"),
+            (Newest(2), "*a", releases, "2a 3a"),
+            (Newest(2), "*", "1:9 1a<1:8 2:7 2a<2:6 3:5 3a<3:4", "2 2a 3 3a"),
+            (Newest(2), "*", "shared<1<2<3:1 1:9 2:7 3:5", "shared 2 3"),
+            (Newest(1), "*", "stable<1:1 1:9 2:7 3:5", "stable 1 3"),
+            (Newest(1), "*", "1:9 2:8 chart1:3 chart2:2", "2 chart2"),
+        ] {
+            let selection = TagSelection { tags: [pattern.to_owned()].into(), ..TagSelection::default() };
+            let rules = RetentionRules::new([RetentionRule { limit, selection, ..RetentionRule::default() }]);
+            let mut left = images_of(images);
+            for run in 1..=2 {
+                let verdicts = rules.judge("app", &left, &LastPulls::new(), days_ago(0));
+                left = left.into_iter().zip(verdicts).filter_map(|(image, kept)| kept.and(Some(image))).collect();
+                let names: Vec<_> = left.iter().map(|image| image.tags[0].as_str()).collect();
+                assert_eq!(names.join(" "), expected, "run {run} of {limit:?} over {images}");
+            }
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::Digest;
 use crate::doublestar::Doublestar;
-use crate::placement::VersionRange;
+use crate::placement::{VersionRange, resembles_release};
 use crate::record::governed::TagSelection;
 
 /// The suffixes of the tags by which cosign attaches something to an image. The list of referrers has none.
@@ -86,5 +86,11 @@ impl TagSelector {
     #[must_use]
     pub fn selects_tag(&self, tag: &str) -> bool {
         self.tags.select(tag) && self.versions.as_ref().is_none_or(|range| range.contains(tag))
+    }
+
+    /// Whether its range of versions leaves out a tag that looks like a release and does not count as one.
+    #[must_use]
+    pub fn overlooks_tag(&self, tag: &str) -> bool {
+        self.tags.select(tag) && !self.selects_tag(tag) && resembles_release(tag)
     }
 }

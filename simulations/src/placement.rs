@@ -111,6 +111,8 @@ impl Estate {
                 labels: Vec::new(),
                 types: Vec::new(),
                 pushed: Timestamp(at as u64),
+                first_pushed: Timestamp(at as u64),
+                indexes: Vec::new(),
             };
             let repositories =
                 (0..size.repositories).map(|at| (format!("app-{at}"), (0..IMAGES_EACH).map(&mut image).collect()));

@@ -242,6 +242,7 @@ fn a_value_is_trimmed_where_no_view_depends_on_it_and_comes_back() {
     let blob = |n: u8| BlobClaim { digest: Digest::sha256(&[n]), size: 1, root: Some(crate::ContentRoot([n; 32])) };
     let pushed = ManifestValue {
         withdrawn: false,
+        source_pushed: None,
         media_type: crate::MediaType::from_header("application/json").unwrap(),
         size: 1,
         root: crate::ContentRoot([1; 32]),

@@ -3,6 +3,7 @@
 //! Every site computes its own part and negotiates nothing. A [`PlacementRule`] is a parsed policy; a
 //! [`ProjectPlacement`] joins the rules of one project with the sites that may hold it. No state.
 
+mod order;
 mod project;
 mod rank;
 mod rule;
@@ -11,8 +12,9 @@ mod sites;
 mod tests;
 mod versions;
 
+pub(crate) use order::latest;
 pub use project::{Assignment, PlacementDecision, ProjectPlacement, Residency};
 pub use rank::CopyRank;
 pub use rule::{ImageMismatch, PlacedImage, PlacementRule, PolicySyntaxError};
 pub use sites::PlacedSite;
-pub(crate) use versions::VersionRange;
+pub(crate) use versions::{VersionRange, resembles_release};

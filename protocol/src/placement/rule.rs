@@ -1,17 +1,16 @@
 //! A parsed policy, and the images that it selects. No state.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::PlacedSite;
 use super::sites::SiteTerms;
 use super::versions::VersionRange;
+use super::{PlacedSite, latest};
 use crate::pattern::matches;
 use crate::record::governed::{PlacementMode, PlacementPolicy};
 use crate::{Digest, Timestamp};
 
-/// An image of a repository, as the records describe it. Platform manifests, referrers and cosign's attachments are
-/// not images: they go where their image goes.
+/// An image of a repository, as the records describe it. Untagged platform manifests, referrers and cosign's attachments
+/// are not images: they go where their image goes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacedImage {
     /// Its digest.
@@ -22,8 +21,12 @@ pub struct PlacedImage {
     pub labels: Vec<String>,
     /// The media type of its manifest, and its artifact type.
     pub types: Vec<String>,
-    /// When it was pushed, by its record.
+    /// When it was last pushed, tagged or copied into this repository, by its records.
     pub pushed: Timestamp,
+    /// The time that gives its age: `pushed`, or for a copy the earlier time that came with it.
+    pub first_pushed: Timestamp,
+    /// The indexes that name it, directly or through another index.
+    pub indexes: Vec<Digest>,
 }
 
 /// The filter that an image does not pass.
@@ -145,10 +148,12 @@ impl PlacementRule {
     pub fn mismatches(&self, images: &[PlacedImage], now: Timestamp) -> Vec<Option<ImageMismatch>> {
         let mut found: Vec<_> = images.iter().map(|image| self.mismatch(image, now)).collect();
         if self.policy.newest > 0 {
-            let mut selected: Vec<_> = images.iter().zip(&mut found).filter(|(_, found)| found.is_none()).collect();
-            selected.sort_unstable_by_key(|(image, _)| Reverse((image.pushed, image.digest)));
-            for (_, found) in selected.into_iter().skip(self.policy.newest as usize) {
-                *found = Some(ImageMismatch::NotNewest);
+            let selected: Vec<usize> = (0..images.len()).filter(|at| found[*at].is_none()).collect();
+            for at in &selected {
+                found[*at] = Some(ImageMismatch::NotNewest);
+            }
+            for at in latest(images, selected, self.policy.newest, |image| image.first_pushed) {
+                found[at] = None;
             }
         }
         found
@@ -166,7 +171,7 @@ impl PlacementRule {
         } else if !policy.media_types.is_empty() && !policy.media_types.iter().any(is_of_type) {
             Some(ImageMismatch::MediaType)
         } else {
-            (!is_within(policy.pushed_within, image.pushed, now)).then_some(ImageMismatch::TooOld)
+            (!is_within(policy.pushed_within, image.first_pushed, now)).then_some(ImageMismatch::TooOld)
         }
     }
 

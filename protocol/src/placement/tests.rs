@@ -43,6 +43,8 @@ fn images() -> Vec<PlacedImage> {
         labels: if n == 1 { vec!["approved".into()] } else { Vec::new() },
         types: vec![if n == 2 { "application/chart" } else { "application/image" }.into()],
         pushed: Timestamp(u64::from(n) * 10_000),
+        first_pushed: Timestamp(u64::from(n) * 10_000),
+        indexes: Vec::new(),
     };
     (0..).zip(["v1.0.0", "v1.1.0 stable", "v2.0.0", "nightly-7", ""]).map(image).collect()
 }

@@ -102,6 +102,7 @@ fn of_content() -> Vec<Row> {
     let (digest, long) = (digest(Algorithm::Sha256), digest(Algorithm::Sha512));
     let pushed = ManifestValue {
         withdrawn: false,
+        source_pushed: None,
         media_type: "a/b".parse().unwrap(),
         size: 9,
         root: ContentRoot([3; 32]),
@@ -123,8 +124,13 @@ fn of_content() -> Vec<Row> {
         ),
         row(
             24,
-            ManifestValue { children: vec![], subject: None, blobs: vec![], withdrawn: true, ..pushed },
+            ManifestValue { children: vec![], subject: None, blobs: vec![], withdrawn: true, ..pushed.clone() },
             "'a/b 09 03*32 00 00 00 02 01 01",
+        ),
+        row(
+            24,
+            ManifestValue { subject: None, blobs: vec![], withdrawn: true, source_pushed: Some(TIMES.0), ..pushed },
+            "'a/b 09 03*32 01 21 01 dd*32 00 00 02 01 01 04 02 01 05",
         ),
         row(26, Denial { denied: false, reason: "why".into() }, "00 'why"),
         row(30, Policy { rules: 2, repository: Some("p/a".parse().unwrap()), body: vec![9] }, "02 01 'p/a 01 09"),
@@ -146,6 +152,7 @@ fn of_accounts() -> Vec<Row> {
         updated,
         verifier: None,
         outside: None,
+        ignore_pulls: false,
     };
     let robot = Robot {
         id,
@@ -159,6 +166,7 @@ fn of_accounts() -> Vec<Row> {
         creator: "c".into(),
         created,
         updated,
+        ignore_pulls: false,
     };
     let role = CustomRole { id, permissions: ["p".into()].into(), description: "d".into(), created, updated };
     vec![
@@ -170,7 +178,8 @@ fn of_accounts() -> Vec<Row> {
             "07 02 'dn 01 09 05 ac 02",
         ),
         row(21, Member { id, roles: [2].into(), created, updated }, "07 01 02 05 ac 02"),
-        row(22, robot, "07 02 01 'p 00 01 09 01 08 03*32 'd 'c 05 ac 02"),
+        row(22, robot.clone(), "07 02 01 'p 00 01 09 01 08 03*32 'd 'c 05 ac 02"),
+        row(22, Robot { ignore_pulls: true, ..robot }, "07 02 01 'p 00 01 09 01 08 03*32 'd 'c 05 ac 02 02 01 01"),
         row(23, role, "07 01 'p 'd 05 ac 02"),
         row(36, Particulars { created, texts: [("email".into(), "e".into())].into() }, "05 01 'email 'e"),
         row(37, RobotRights { robot: id, created, permissions: ["p".into()].into() }, "07 05 01 'p"),
@@ -258,14 +267,13 @@ fn of_placement() -> Vec<Row> {
         created,
         updated,
         unreadable: true,
+        preheat: false,
     };
-    vec![row(
-        43,
-        policy,
-        "02 01 07 04 02 'n 06 02 'd 09 01 01 0b 03 01 'p 0d 03 01 'r 0f 03 01 't 11 03 01 'e 13 02 'v 15 01 01 \
+    let words = "02 01 07 04 02 'n 06 02 'd 09 01 01 0b 03 01 'p 0d 03 01 'r 0f 03 01 't 11 03 01 'e 13 02 'v 15 01 01 \
          17 03 01 'l 19 03 01 'm 1b 03 01 'o 1d 01 02 1f 01 03 21 01 04 23 03 01 's 25 01 05 27 03 01 'a 29 01 02 \
-         2b 02 'c 2d 03 01 'w 2f 02 'z 30 01 01 33 01 06 35 01 08 36 01 01 38 01 05 3a 02 ac 02 3d 01 01",
-    )]
+         2b 02 'c 2d 03 01 'w 2f 02 'z 30 01 01 33 01 06 35 01 08 36 01 01 38 01 05 3a 02 ac 02 3d 01 01";
+    let preheat = PlacementPolicy { preheat: true, ..policy.clone() };
+    vec![row(43, policy, words), row(43, preheat, &format!("{words} 3e 01 01"))]
 }
 
 fn of_outside() -> Vec<Row> {
@@ -341,7 +349,16 @@ fn of_sources() -> Vec<Row> {
         updated,
     };
     vec![
-        row(11, User { outside, ..User::default() }, "00*9 00*32 00 03 1c 01 00 03 's 'l 01 04*16 01 01 02 09"),
+        row(
+            11,
+            User { outside: outside.clone(), ..User::default() },
+            "00*9 00*32 00 03 1c 01 00 03 's 'l 01 04*16 01 01 02 09",
+        ),
+        row(
+            11,
+            User { outside, ignore_pulls: true, ..User::default() },
+            "00*9 00*32 00 03 1c 01 00 03 's 'l 01 04*16 01 01 02 09 04 01 01",
+        ),
         row(12, group, "00*6 02 13 01 01 03 04*16"),
         row(
             47,

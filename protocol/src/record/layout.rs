@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::canonical::{self, NotCanonical};
 
-/// Which kinds, fields and rules a version understands. A release that adds any raises [`FormatLevel::CURRENT`] by one.
+/// Which kinds, fields and rules a version understands. A release that adds any raises [`FormatLevel::CURRENT`] by one,
+/// except for an optional field that no view reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FormatLevel(pub u32);
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::governed::Metadata;
 use super::layout::layout;
 pub use super::list::Value;
-use super::{FormatLevel, KindValue, RecordId};
+use super::{FormatLevel, KindValue, RecordId, ValueLayout as _};
 use crate::{ContentRoot, Digest, MediaType, ProjectName, RepositoryName, Timestamp};
 
 /// Most children a manifest's record lists; an index with more is refused at push, by name of this limit.
@@ -184,12 +184,24 @@ pub struct ManifestValue {
     pub blobs: Vec<BlobClaim>,
     /// Without children and blobs: a delete that counts only if its author wrote what it removes.
     pub withdrawn: bool,
+    /// For a copy: when it was pushed or built at its source. No view reads it, so older sites may ignore it.
+    pub source_pushed: Option<Timestamp>,
 }
 
 layout!(ManifestValue {
     base: [media_type, size, root, children, subject, blobs];
     1 => withdrawn, level 2, optional;
+    2 => source_pushed, level 2, optional;
 });
+
+impl ManifestValue {
+    /// An encoded value without its `source_pushed`, for a mesh at the first level; `None` if it has none.
+    #[must_use]
+    pub fn undated(bytes: &[u8]) -> Option<Vec<u8>> {
+        let (mut value, _) = Self::decode(bytes).ok()?;
+        value.source_pushed.take().map(|_| value.to_bytes())
+    }
+}
 
 impl KindValue for ManifestValue {
     const SINCE: FormatLevel = FormatLevel::FIRST;

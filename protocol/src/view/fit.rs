@@ -71,6 +71,8 @@ impl<K: ViewStore> View<K> {
                 let Some(Value::Pushed(last)) = last else { return Err(ContentRefusal::OthersContent) };
                 Value::Pushed(ManifestValue { children: Vec::new(), blobs: Vec::new(), withdrawn: true, ..last })
             }
+            // The first level can't read the time of a copy, and the image matters more than its age.
+            (RecordKind::MANIFEST, Some(bytes)) if !reads_fields() => return Ok(ManifestValue::undated(bytes)),
             _ => return Ok(None),
         };
         match Ownership::of(author, &fitted) {

@@ -198,6 +198,7 @@ impl Schedule {
             subject: None,
             blobs: Vec::new(),
             withdrawn: false,
+            source_pushed: None,
         };
         let tagged = TagValue { digest: Some(digest), ..untagged };
         self.write(at, Topic::manifest(scope, &repository, &digest), Some(manifest.to_bytes()), false)?;

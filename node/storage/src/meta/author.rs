@@ -297,6 +297,7 @@ pub(super) fn pushed(publish: &PublishManifest, claims: impl IntoIterator<Item =
         subject: publish.subject,
         blobs: Vec::new(),
         withdrawn: false,
+        source_pushed: publish.source_pushed,
     };
     let bare = pushed.to_bytes().len();
     if bare > MAX_VALUE {

@@ -108,6 +108,8 @@ pub struct PublishManifest {
     pub artifact_type: Option<MediaType>,
     /// What a referrers listing shows.
     pub annotations: BTreeMap<String, String>,
+    /// For a copy: when it was pushed or built at its source.
+    pub source_pushed: Option<Timestamp>,
     /// The most bytes its project may use ([`super::MetaStore::project_bytes`]); `None`: no bound.
     pub quota: Option<u64>,
     /// Until when what is not needed any more stays: what a tag named before, and nothing else keeps.
@@ -144,6 +146,7 @@ impl PublishManifest {
             subject: parsed.subject().map(|subject| subject.digest),
             artifact_type: parsed.artifact_type().cloned(),
             annotations: parsed.annotations().clone(),
+            source_pushed: None,
             quota: None,
             bytes,
             due,

@@ -85,6 +85,9 @@ pub struct PlacementPolicy {
     pub updated: Timestamp,
     /// Whether it has a rule that this version can't read. No version sets it in a record.
     pub unreadable: bool,
+    /// Whether it was created as one of Harbor's preheat policies.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub preheat: bool,
 }
 
 layout!(PlacementPolicy {
@@ -119,6 +122,7 @@ layout!(PlacementPolicy {
     28 => created, level 2, optional;
     29 => updated, level 2, optional;
     30 => unreadable, level 2, critical;
+    31 => preheat, level 2, optional;
 });
 
 /// The union of two sets of patterns, where an empty set matches everything.

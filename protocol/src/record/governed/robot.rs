@@ -34,10 +34,14 @@ pub struct Robot {
     pub created: Timestamp,
     /// When it was changed last.
     pub updated: Timestamp,
+    /// Whether its pulls do not count as a use of the image. Older sites count them, and so keep more.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignore_pulls: bool,
 }
 
 layout!(Robot {
     base: [id, generation, permissions, disabled, expires, days, secret, description, creator, created, updated];
+    1 => ignore_pulls, level 2, optional;
 });
 
 impl KindValue for Robot {
@@ -51,6 +55,7 @@ impl KindValue for Robot {
         Self {
             expires: earlier.expires.into_iter().chain(later.expires).min(),
             disabled: earlier.disabled || later.disabled,
+            ignore_pulls: earlier.ignore_pulls && later.ignore_pulls,
             generation: earlier.generation.max(later.generation),
             ..later
         }

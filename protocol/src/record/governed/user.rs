@@ -38,11 +38,15 @@ pub struct User {
     /// The identity source that the person comes from; `None` for a local account.
     #[serde(skip)]
     pub outside: Option<OutsideAccount>,
+    /// Whether its pulls do not count as a use of the image. Older sites count them, and so keep more.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignore_pulls: bool,
 }
 
 layout!(User {
     base: [id, generation, administrator, disabled, email, real_name, comment, created, updated] then verifier;
     1 => outside, level 2, critical;
+    2 => ignore_pulls, level 2, optional;
 });
 
 impl KindValue for User {
@@ -63,6 +67,7 @@ impl KindValue for User {
             outside,
             administrator: earlier.administrator && later.administrator,
             disabled: earlier.disabled || later.disabled,
+            ignore_pulls: earlier.ignore_pulls && later.ignore_pulls,
             generation: earlier.generation.max(later.generation),
             ..later
         }

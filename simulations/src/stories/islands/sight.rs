@@ -52,6 +52,7 @@ pub(crate) fn voids(ledger: &Ledger) -> BTreeMap<RecordId, VoidReason> {
 pub(crate) fn pushed(size: u64, children: &[Digest]) -> ManifestValue {
     ManifestValue {
         withdrawn: false,
+        source_pushed: None,
         media_type: protocol::MediaType::from_header("application/vnd.oci.image.manifest.v1+json").unwrap(),
         size,
         root: ContentRoot([3; 32]),

@@ -128,6 +128,7 @@ impl Site {
         let root = ContentRoot([7; 32]);
         let pushed = ManifestValue {
             withdrawn: false,
+            source_pushed: None,
             media_type,
             size: 100,
             root,

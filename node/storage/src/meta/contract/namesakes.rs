@@ -189,6 +189,7 @@ async fn a_project_made_anew_starts_empty(site: Site) {
 fn pushed(manifest: &PublishManifest) -> ManifestValue {
     ManifestValue {
         withdrawn: false,
+        source_pushed: None,
         media_type: manifest.media_type.clone(),
         size: manifest.bytes.len() as u64,
         root: root(&manifest.bytes),

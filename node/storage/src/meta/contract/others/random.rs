@@ -24,6 +24,7 @@ fn pushed(name: &str) -> ManifestValue {
     let children = if name == "index" { vec![blob("m"), blob("n")] } else { Vec::new() };
     ManifestValue {
         withdrawn: false,
+        source_pushed: None,
         media_type: "application/vnd.oci.image.manifest.v1+json".parse().unwrap(),
         size: name.len() as u64,
         root: root(name.as_bytes()),
