@@ -17,6 +17,9 @@ pub const COPY_GRACE: Duration = Duration::from_secs(7 * 86_400);
 /// A copy that follows the push at its source within this time is like that push, and gets no [`COPY_GRACE`].
 const COPY_LAG: Duration = Duration::from_secs(3600);
 
+/// A push is a use for this long. Otherwise the next pulls of older images would displace a new one before its rollout.
+const FIRST_USE: Duration = Duration::from_secs(86_400);
+
 /// The media types of the configurations of container images.
 const IMAGE_CONFIGS: [&str; 2] =
     ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
@@ -178,7 +181,8 @@ fn kept_by(
         KeepLimit::LastPulled(count) => {
             let last_pull = |image: &PlacedImage| pulled(image).unwrap_or_default();
             let ever_pulled = selected.clone().filter(|at| pulled(&images[*at]).is_some());
-            let mut kept = latest_of_each_kind(images, selected, count, |it| last_pull(it).max(it.first_pushed));
+            let last_use = |image: &PlacedImage| last_pull(image).max(image.first_pushed.plus(FIRST_USE));
+            let mut kept = latest_of_each_kind(images, selected, count, last_use);
             kept.extend(latest_of_each_kind(images, ever_pulled, count, last_pull));
             kept
         }

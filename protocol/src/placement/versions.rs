@@ -17,7 +17,7 @@ struct Alternative {
 }
 
 /// A tag read as a version.
-struct TagVersion {
+struct ParsedVersion {
     numbers: [u64; 4],
     /// The first three numbers, with the suffix.
     semantic: Version,
@@ -60,7 +60,7 @@ impl Alternative {
         operator.is_empty().then_some(Self { bounds, others })
     }
 
-    fn contains(&self, version: &TagVersion) -> bool {
+    fn contains(&self, version: &ParsedVersion) -> bool {
         let own = (version.numbers, version.semantic.pre.is_empty());
         self.others.matches(&version.semantic)
             && self.bounds.iter().all(|(outcomes, release)| outcomes.contains(&own.cmp(&(*release, true))))
@@ -98,7 +98,7 @@ fn without_leading_zeros(version: &str) -> String {
 
 /// `v1.2` is 1.2.0, `2026.01.0` is 2026.1.0, and `1.2.3.4` lies between 1.2.3 and 1.2.4. Tags can't hold `+`, so Helm
 /// writes `_` for it. A lone number is a build number, not a version.
-fn version_of(tag: &str) -> Option<TagVersion> {
+fn version_of(tag: &str) -> Option<ParsedVersion> {
     let bare = tag.strip_prefix(['v', 'V']);
     let text = bare.unwrap_or(tag);
     let (numbers, suffix) = text.split_at(text.find(['-', '_']).unwrap_or(text.len()));
@@ -110,7 +110,7 @@ fn version_of(tag: &str) -> Option<TagVersion> {
         let whole = format!("{major}.{minor}.{patch}{}", suffix.replacen('_', "+", 1));
         Version::parse(&without_leading_zeros(&whole)).ok()?
     };
-    Some(TagVersion { numbers, semantic })
+    Some(ParsedVersion { numbers, semantic })
 }
 
 /// Whether a person would take a tag for a release although `*` does not contain it: `1.2.3-alpine`, `app-1.2`, `20260115`.
