@@ -145,6 +145,7 @@ fn start(session: &mut Session<'_>, node: &Connection, project: &str, runs: &str
     }
     if !session.global.yes {
         let totals = preview(node, project, "limit=0")?.totals;
+        warn(session, &totals);
         session.sure(&format!("Delete {} from {project}?", summary(&totals)))?;
     }
     let before = latest(node, runs)?.first().map_or(0, |run| run.id);

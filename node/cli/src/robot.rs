@@ -33,12 +33,13 @@ const COLUMNS: [Field<RobotAccount>; 6] = [
     ("DESCRIPTION", |robot| robot.description.clone()),
 ];
 
-const ROBOT: [Field<RobotAccount>; 8] = [
+const ROBOT: [Field<RobotAccount>; 9] = [
     COLUMNS[0],
     COLUMNS[5],
     ("MAY", rights_text),
     COLUMNS[1],
     COLUMNS[3],
+    ("PULLS IGNORED", |robot| yes_no(robot.ignore_pulls)),
     ("MADE", |robot| when(robot.creation_time)),
     COLUMNS[4],
     COLUMNS[2],
@@ -95,6 +96,9 @@ pub(super) enum Robot {
         /// A description of the robot.
         #[arg(long, value_name = "TEXT", default_value = "")]
         description: String,
+        /// Do not count its pulls as a use of the image, as for a scanner or a tool that looks for updates.
+        #[arg(long)]
+        ignore_pulls: bool,
     },
     /// Change a robot.
     Edit {
@@ -110,6 +114,9 @@ pub(super) enum Robot {
         /// A description of the robot.
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
+        /// Do not count its pulls as a use of the image, as for a scanner or a tool that looks for updates.
+        #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+        ignore_pulls: Option<bool>,
     },
     /// Replace a robot's secret. The new secret is printed once, as the only output on stdout.
     Refresh {
@@ -147,7 +154,7 @@ impl Robot {
                 session.print_list(&COLUMNS, &robots)
             }
             Self::Show { which } => session.print_item(&ROBOT, &find(&node, &which.name())?),
-            Self::Create { name, project, permission, on, days, description } => {
+            Self::Create { name, project, permission, on, days, description, ignore_pulls } => {
                 let places: Vec<&str> = match project {
                     Some(project) => vec![project],
                     None if on.is_empty() => {
@@ -164,6 +171,7 @@ impl Robot {
                     level: Some(if project.is_some() { "project" } else { "system" }.into()),
                     description: Some(description.clone()),
                     disable: Some(false),
+                    ignore_pulls: ignore_pulls.then_some(true),
                     duration: Some(duration(days.unwrap_or_default())),
                     permissions: Some(places.iter().map(|place| permit(place, &rights)).collect::<Result<_, _>>()?),
                     ..RobotCreate::default()
@@ -176,10 +184,14 @@ impl Robot {
                 session.terminal.progress(&format!("{name} may {may} on {on}. Its secret is shown only once."));
                 session.done(&made.secret, &made.json)
             }
-            Self::Edit { which, permission, days, description } => {
+            Self::Edit { which, permission, days, description, ignore_pulls } => {
                 let robot = find(&node, &which.name())?;
-                let mut changes =
-                    RobotReq { duration: days.map(duration), description: description.clone(), ..RobotReq::default() };
+                let mut changes = RobotReq {
+                    duration: days.map(duration),
+                    description: description.clone(),
+                    ignore_pulls: *ignore_pulls,
+                    ..RobotReq::default()
+                };
                 if !permission.is_empty() {
                     let rights = spelled(permission);
                     if pushes_without_pull(&rights) {

@@ -29,13 +29,14 @@ const COLUMNS: [Field<UserResp>; 8] = [
     ("SOURCE", source),
 ];
 
-const USER: [Field<UserResp>; 15] = [
+const USER: [Field<UserResp>; 16] = [
     COLUMNS[0],
     COLUMNS[1],
     COLUMNS[2],
     ("COMMENT", |user| user.comment.clone()),
     COLUMNS[3],
     COLUMNS[4],
+    ("PULLS IGNORED", |user| yes_no(user.ignore_pulls)),
     ("LOGS IN AT", |user| user.login_at.iter().cloned().collect::<Vec<_>>().join(" ")),
     COLUMNS[5],
     COLUMNS[6],
@@ -109,13 +110,19 @@ pub(super) enum User {
         /// A site where the user may log in. Can be repeated.
         #[arg(long = "login-at", value_name = "SITE")]
         login_at: Vec<String>,
+        /// Do not count the user's pulls as a use of the image, as for a scanner or a tool that looks for updates.
+        #[arg(long)]
+        ignore_pulls: bool,
     },
-    /// Change a user's email address, full name or comment.
+    /// Change a user's email address, full name or comment, or whether their pulls count.
     Edit {
         /// User name.
         name: String,
         #[command(flatten)]
         about: About,
+        /// Do not count the user's pulls as a use of the image, as for a scanner or a tool that looks for updates.
+        #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+        ignore_pulls: Option<bool>,
     },
     /// Change a password.
     Passwd {
@@ -170,12 +177,15 @@ impl User {
         match self {
             Self::List => session.print_list(&COLUMNS, &node.read_all(&format!("{API}/users"))?),
             Self::Show { name } => session.print_item(&USER, &node.read(&path(called(&node, name)?))?),
-            Self::Create { name, about, password_stdin, generate, admin, login_at } => {
+            Self::Create { name, about, password_stdin, generate, admin, login_at, ignore_pulls } => {
                 let password = if *generate { generated() } else { secret::new(*password_stdin, name)? };
                 create(&node, name, about, &password)?;
                 let rest = || {
                     if !login_at.is_empty() {
                         set_login_at(&node, called(&node, name)?, &json!(login_at))?;
+                    }
+                    if *ignore_pulls {
+                        set_ignore_pulls(&node, called(&node, name)?, true)?;
                     }
                     if *admin {
                         set_admin(&node, called(&node, name)?, true)?;
@@ -195,10 +205,10 @@ impl User {
                     failure
                 })
             }
-            Self::Edit { name, about } => {
+            Self::Edit { name, about, ignore_pulls } => {
                 let path = path(called(&node, name)?);
                 let user = node.read::<UserResp>(&path)?;
-                node.put(&path, &request_body(&about.over(&user)))?;
+                node.put(&path, &request_body(&UserProfile { ignore_pulls: *ignore_pulls, ..about.over(&user) }))?;
                 session.done(name, &json!({ "name": name }))
             }
             Self::Passwd { name, password_stdin, old_password_file } => {
@@ -316,6 +326,14 @@ pub(super) fn set_admin(node: &Connection, id: i64, admin: bool) -> Result<(), F
 /// [`Failure`].
 pub(super) fn set_disabled(node: &Connection, id: i64, disabled: bool) -> Result<(), Failure> {
     node.put(&format!("{API}/mesh/users/{id}/disabled"), &request_body(&UserDisabledFlag { disabled }))
+}
+
+/// Sets whether a user's pulls do not count as a use of the image.
+///
+/// # Errors
+/// [`Failure`].
+pub(super) fn set_ignore_pulls(node: &Connection, id: i64, ignore_pulls: bool) -> Result<(), Failure> {
+    node.put(&path(id), &request_body(&UserProfile { ignore_pulls: Some(ignore_pulls), ..UserProfile::default() }))
 }
 
 /// Says at which sites a person logs in.

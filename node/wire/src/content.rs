@@ -53,6 +53,9 @@ pub struct Artifact {
     pub size: i64,
     pub icon: String,
     pub push_time: Time,
+    /// Portolan only, for a copy: when it was pushed or built at its source. Rules take its age from this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source_push_time: Option<Time>,
     pub pull_time: Time,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub extra_attrs: Option<BTreeMap<String, Value>>,

@@ -22,6 +22,9 @@ pub struct UserResp {
     /// Portolan only: the sites where the user may log in, by name or label. Empty: the sites where the user has a
     /// role.
     pub login_at: BTreeSet<String>,
+    /// Portolan only: whether its pulls do not count as a use of the image. Absent if they count.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignore_pulls: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oidc_user_meta: Option<OidcUserInfo>,
     /// Portolan only: the source of an account that is not local.
@@ -96,8 +99,10 @@ pub struct UserLoginAt {
 }
 
 account! {
-    /// The profile of a user.
+    /// The profile of a user. `ignore_pulls` (Portolan only) says that the user's pulls do not count as a use of the image.
+    /// If it is absent it stays; if it comes alone, the rest stays. Only an administrator changes it.
     UserProfile {
+        ignore_pulls: Option<bool>,
         email: Option<String>,
         realname: Option<String>,
         comment: Option<String>,
@@ -108,7 +113,7 @@ account! {
     /// Whether an account is an administrator.
     UserSysAdminFlag {
         sysadmin_flag: Option<bool>,
-    } beside new_password secret username password email realname comment disabled login_at
+    } beside new_password secret username password email realname comment disabled login_at ignore_pulls
 }
 
 account! {
@@ -116,7 +121,7 @@ account! {
     PasswordReq {
         old_password: Option<Hidden>,
         new_password: Option<Hidden>,
-    } beside secret sysadmin_flag username password email realname comment disabled login_at
+    } beside secret sysadmin_flag username password email realname comment disabled login_at ignore_pulls
 }
 
 /// A new secret for clients that cannot open a browser.
@@ -181,6 +186,9 @@ pub struct Robot {
     pub duration: Option<i64>,
     pub editable: bool,
     pub disable: bool,
+    /// Portolan only: whether its pulls do not count as a use of the image. Absent if they count.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignore_pulls: bool,
     pub expires_at: i64,
     pub permissions: Vec<RobotPermission>,
     pub creator_type: String,
@@ -207,6 +215,8 @@ pub struct RobotCreate {
     pub secret: Option<Hidden>,
     pub level: Option<String>,
     pub disable: Option<bool>,
+    /// Portolan only: whether its pulls do not count as a use of the image.
+    pub ignore_pulls: Option<bool>,
     pub duration: Option<i64>,
     pub permissions: Option<Vec<RobotPermission>>,
     pub id: Option<Ignored>,
@@ -230,6 +240,8 @@ pub struct RobotReq {
     pub duration: Option<i64>,
     pub editable: Option<Ignored>,
     pub disable: Option<bool>,
+    /// Portolan only: whether its pulls do not count as a use of the image.
+    pub ignore_pulls: Option<bool>,
     pub expires_at: Option<Ignored>,
     pub permissions: Option<Vec<RobotPermission>>,
     pub creator_type: Option<Ignored>,

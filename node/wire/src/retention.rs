@@ -127,7 +127,8 @@ pub struct RetentionTotals {
     pub images: u64,
     pub deleted_images: u64,
     pub deleted_tags: u64,
-    /// What limited the run, such as a site that did not answer.
+    /// What limited the run, such as a site that did not answer, or the guards that kept it from deleting anything.
+    /// A dry run also names tags that look like versions and do not count as one.
     pub warnings: Vec<String>,
 }
 
@@ -177,6 +178,7 @@ pub struct RetentionVerdict {
     #[schemars(with = "String")]
     pub digest: Digest,
     pub tags: Vec<String>,
+    /// The time that gives its age. For a copy, that is the time at its source.
     pub pushed: Time,
     pub kept: bool,
     /// The rule that keeps it, what else does, or that nothing does.

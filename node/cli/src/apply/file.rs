@@ -63,6 +63,7 @@ struct User {
     comment: Option<String>,
     admin: Option<bool>,
     disabled: Option<bool>,
+    ignore_pulls: Option<bool>,
     login_at: Option<BTreeSet<String>>,
 }
 
@@ -128,6 +129,7 @@ struct ProjectRobot {
     description: Option<String>,
     days: Option<u32>,
     disabled: Option<bool>,
+    ignore_pulls: Option<bool>,
     permissions: Vec<String>,
 }
 
@@ -138,6 +140,7 @@ struct Robot {
     description: Option<String>,
     days: Option<u32>,
     disabled: Option<bool>,
+    ignore_pulls: Option<bool>,
     rights: Vec<Right>,
 }
 
@@ -228,7 +231,7 @@ fn desired(WithSections(document, sections): WithSections<Document, false>) -> R
             }
             rights[on] = permissions(words)?;
         }
-        let fields = of_robot(robot.description, robot.days, robot.disabled, rights);
+        let fields = of_robot(robot.description, robot.days, robot.disabled, robot.ignore_pulls, rights);
         put(&mut out, Kind::Robot, None, &robot.name, fields)?;
     }
     Ok(out)
@@ -293,16 +296,29 @@ fn project(out: &mut Desired, WithSections(one, sections): WithSections<Project,
     governed(out, of, sections)?;
     for robot in section(out, Kind::Robot, of, one.robots) {
         let rights = json!({ name: permissions(&robot.permissions)? });
-        put(out, Kind::Robot, of, &robot.name, of_robot(robot.description, robot.days, robot.disabled, rights))?;
+        put(
+            out,
+            Kind::Robot,
+            of,
+            &robot.name,
+            of_robot(robot.description, robot.days, robot.disabled, robot.ignore_pulls, rights),
+        )?;
     }
     Ok(())
 }
 
-fn of_robot(description: Option<String>, days: Option<u32>, disabled: Option<bool>, rights: Value) -> Fields {
+fn of_robot(
+    description: Option<String>,
+    days: Option<u32>,
+    disabled: Option<bool>,
+    ignore_pulls: Option<bool>,
+    rights: Value,
+) -> Fields {
     let mut fields = Fields::from([("rights".to_owned(), rights)]);
     set(&mut fields, "description", description);
     set(&mut fields, "days", days);
     set(&mut fields, "disabled", disabled);
+    set(&mut fields, "ignore_pulls", ignore_pulls);
     fields
 }
 

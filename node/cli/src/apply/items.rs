@@ -14,7 +14,10 @@ use crate::governed::{Collection, kinds, preset};
 use crate::role::{pairs, words_of};
 use crate::transport::raw;
 use services::directory::{DirectoryError, origin};
-use services::registry::governed::{FieldInput, FieldSpec, KindSpec, read_date, read_period, show_date, show_period};
+use services::registry::governed::{
+    FieldInput, FieldSpec, KindSpec, read_date, read_period, read_retention_period, show_date, show_period,
+    show_retention_period,
+};
 
 fn fields_of(spec: &KindSpec) -> impl Iterator<Item = &FieldSpec> {
     spec.commands.iter().flat_map(|commands| commands.fields)
@@ -59,6 +62,7 @@ fn as_shown(field: &FieldSpec, text: &str) -> Result<String, DirectoryError> {
         FieldInput::TextFile => text.trim().to_owned(),
         FieldInput::Word(_) => text.to_ascii_lowercase(),
         FieldInput::Period => show_period(read_period(field.key, text)?),
+        FieldInput::RetentionPeriod => show_retention_period(read_retention_period(field.key, text)?),
         FieldInput::Date => show_date(read_date(field.key, text)?),
         FieldInput::Text(_)
         | FieldInput::Set(_)
@@ -101,6 +105,7 @@ fn shown(input: FieldInput, value: &Value) -> Option<Value> {
         | FieldInput::Word(_)
         | FieldInput::Period
         | FieldInput::Date => json!(raw(value, "")),
+        FieldInput::RetentionPeriod => json!(show_retention_period(read_period("period", &raw(value, "")).ok()?)),
         FieldInput::Set(_) => json!(value.as_array().cloned().unwrap_or_default()),
         FieldInput::Switch => json!(*value == true),
         FieldInput::Count | FieldInput::Bytes | FieldInput::Rate => json!(value.as_u64().unwrap_or_default()),

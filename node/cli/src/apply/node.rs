@@ -48,7 +48,7 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
             if (one["user_id"] != 1 && one["identity"].is_null()) || named(Kind::User, &name) {
                 let admin = json!(one["sysadmin_flag"] == true);
                 let (disabled, login_at) = (json!(one["disabled"] == true), json!(one["login_at"].as_array()));
-                let more = [("admin", admin), ("disabled", disabled), ("login_at", login_at)];
+                let more = [("admin", admin), ("disabled", disabled), ("login_at", login_at), ignore_pulls(&one)];
                 put(Kind::User, None, name, of(&one, &["email", "realname", "comment"], more));
             }
         }
@@ -122,12 +122,17 @@ fn of<const N: usize>(object: &Value, texts: &[&str], more: [(&str, Value); N]) 
     texts.chain(more.map(|(field, value)| (field.to_owned(), value))).collect()
 }
 
+fn ignore_pulls(account: &Value) -> (&'static str, Value) {
+    ("ignore_pulls", json!(account["ignore_pulls"] == true))
+}
+
 fn of_robot(robot: &Value) -> Fields {
     let days = robot["duration"].as_i64().filter(|days| *days > 0).unwrap_or_default();
     let more = [
         ("days", json!(days)),
         ("disabled", json!(robot["disable"] == true)),
         ("rights", json!(robot::rights_of(robot))),
+        ignore_pulls(robot),
     ];
     of(robot, &["description"], more)
 }
@@ -245,7 +250,9 @@ fn create(node: &Connection, key: &Key, fields: &Fields, shown: &mut Vec<Shown>)
             member::grant(node, within(key), who, group, pattern, &role)
         }
         Kind::Robot => {
-            let mut document = of_fields(fields)?;
+            // Older nodes refuse the field, and a robot is created without the mark.
+            let given = fields.clone().into_iter().filter(|(field, value)| field != "ignore_pulls" || *value == true);
+            let mut document = of_fields(&given.collect())?;
             document["name"] = json!(name);
             document["level"] = json!(if key.project.is_some() { "project" } else { "system" });
             if document["duration"].is_null() {
@@ -272,7 +279,7 @@ fn of_fields(fields: &Fields) -> Result<Value, Failure> {
     if let Some(days) = fields.get("days").and_then(Value::as_u64) {
         document["duration"] = json!(robot::duration(u32::try_from(days).unwrap_or(u32::MAX)));
     }
-    for (field, theirs) in [("description", "description"), ("disabled", "disable")] {
+    for (field, theirs) in [("description", "description"), ("disabled", "disable"), ("ignore_pulls", "ignore_pulls")] {
         if let Some(value) = fields.get(field) {
             document[theirs] = value.clone();
         }
@@ -311,6 +318,9 @@ fn change(node: &Connection, key: &Key, fields: &Fields) -> Result<(), Failure> 
             }
             if let Some(admin) = fields.get("admin") {
                 user::set_admin(node, id, *admin == json!(true))?;
+            }
+            if let Some(ignore) = fields.get("ignore_pulls") {
+                user::set_ignore_pulls(node, id, *ignore == json!(true))?;
             }
             if let Some(sites) = fields.get("login_at") {
                 user::set_login_at(node, id, sites)?;

@@ -191,7 +191,7 @@ fn value<'de, A: MapAccess<'de>>(input: FieldInput, map: &mut A) -> Result<Value
         FieldInput::Bytes => amount(map, read_size, "a size such as 50GB")?,
         FieldInput::Rate => amount(map, read_rate, "a rate such as 5MB/s or 20Mbit/s")?,
         // TOML hands a date without quotes over as a map of one text, and a period of 0 may be a number.
-        FieldInput::Period | FieldInput::Date => match map.next_value()? {
+        FieldInput::Period | FieldInput::RetentionPeriod | FieldInput::Date => match map.next_value()? {
             Value::Object(date) if date.len() == 1 => date.into_iter().next().map_or(Value::Null, |(_, text)| text),
             text @ (Value::String(_) | Value::Null) => text,
             other @ (Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_)) => {

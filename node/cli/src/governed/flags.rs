@@ -99,7 +99,7 @@ fn flags(field: &FieldSpec) -> Vec<Arg> {
     let flag = match field.input {
         FieldInput::Text(placeholder) => flag(placeholder),
         FieldInput::Word(words) => flag("WORD").value_parser(PossibleValuesParser::new(words)).ignore_case(true),
-        FieldInput::Period => flag("PERIOD"),
+        FieldInput::Period | FieldInput::RetentionPeriod => flag("PERIOD"),
         FieldInput::Date => flag("DATE"),
         FieldInput::Set(placeholder) => flag(placeholder).action(ArgAction::Append),
         FieldInput::TextFile | FieldInput::Secret => flag("FILE").value_parser(value_parser!(PathBuf)),
@@ -138,7 +138,11 @@ pub(super) fn read(field: &FieldSpec, arguments: &ArgMatches, creates: bool, bod
     let texts = || arguments.get_many::<String>(id).into_iter().flatten().cloned().collect::<Vec<_>>();
     let file = |id| arguments.get_one::<PathBuf>(id).map(PathBuf::as_path);
     body[field.key] = match field.input {
-        FieldInput::Text(_) | FieldInput::Word(_) | FieldInput::Period | FieldInput::Date => json!(text(arguments, id)),
+        FieldInput::Text(_)
+        | FieldInput::Word(_)
+        | FieldInput::Period
+        | FieldInput::RetentionPeriod
+        | FieldInput::Date => json!(text(arguments, id)),
         FieldInput::Set(_) => json!(texts()),
         FieldInput::TextFile => json!(file(id).map(file_text).transpose()?),
         FieldInput::Switch => json!(arguments.get_one::<bool>(id)),

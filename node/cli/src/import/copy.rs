@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use protocol::media_type::{DOCKER_LIST, OCI_INDEX};
 use protocol::seam::Clock;
-use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName, Tag};
+use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName, Tag, Timestamp};
 use tokio::sync::{Mutex, Semaphore};
 
 use super::job::JobReporter;
@@ -25,7 +25,7 @@ use super::target::{Begun, Target, Upload};
 use crate::failure::Failure;
 use crate::terminal::Terminal;
 use crate::words::{self, bytes as size};
-use services::proxy::RemoteName;
+use services::proxy::{RemoteName, SourceTime};
 
 /// Bytes of a blob that are sent with one request. Twice as many are held for each blob on its way.
 const CHUNK: usize = 4 * 1024 * 1024;
@@ -41,6 +41,7 @@ pub(super) struct Copier<'a> {
     source: Source<'a>,
     target: Target<'a>,
     clock: &'a dyn Clock,
+    began: Timestamp,
     /// Images, and blobs, on their way at once.
     parallel: usize,
     dry_run: bool,
@@ -80,7 +81,7 @@ impl<'a> Shelf<'a> {
         }
     }
 
-    /// Has the images arrive in the order of these times, so that a retention rule takes the same ones for the newest.
+    /// Has the images arrive in the order of these times, and with these times as their age.
     pub(super) fn in_order_of(self, pushed: PushTimes) -> Self {
         Self { pushed, ..self }
     }
@@ -105,6 +106,7 @@ impl<'a> Copier<'a> {
         Self {
             source,
             clock: target.clock,
+            began: target.clock.now(),
             target,
             parallel,
             dry_run,
@@ -225,7 +227,9 @@ impl<'a> Copier<'a> {
                 missing.push(tag.clone());
             }
         }
-        if !self.manifest(shelf, digest, &missing, 0, before).await? {
+        let pushed = shelf.pushed.get(&digest).and_then(|time| time.timestamp());
+        let time = pushed.map_or(SourceTime::Copied(self.began), SourceTime::Pushed);
+        if !self.manifest(shelf, (digest, Some(time)), &missing, 0, before).await? {
             return Err(Trouble::One(format!("the source does not have the manifest {digest}")));
         }
         self.tally.borrow_mut().tags.sent += missing.len() as u64;
@@ -236,7 +240,7 @@ impl<'a> Copier<'a> {
     fn manifest<'s>(
         &'s self,
         shelf: &'s Shelf<'s>,
-        digest: Digest,
+        (digest, time): (Digest, Option<SourceTime>),
         tags: &'s [Tag],
         depth: usize,
         before: Option<&'s Mutex<()>>,
@@ -257,7 +261,7 @@ impl<'a> Copier<'a> {
                 let Some((bytes, kind)) = &found else { return Ok(false) };
                 let parsed = Manifest::parse(bytes, Some(kind)).map_err(|error| Trouble::One(error.to_string()))?;
                 if !whole {
-                    absent = self.parts(shelf, &parsed, depth).await?;
+                    absent = self.parts(shelf, &parsed, time, depth).await?;
                 }
             }
             self.referrers(shelf, &digest, depth).await?;
@@ -266,7 +270,7 @@ impl<'a> Copier<'a> {
                 && !self.dry_run
             {
                 wait_for(before).await;
-                let published = self.target.publish(shelf.to, &digest, (bytes, kind), tags).await;
+                let published = self.target.publish(shelf.to, &digest, (bytes, kind), tags, time).await;
                 published.map_err(|trouble| incomplete(trouble, absent, shelf.to))?;
             }
             if shelf.manifests.borrow_mut().insert(digest) {
@@ -278,10 +282,16 @@ impl<'a> Copier<'a> {
     }
 
     /// Copies what a manifest names; answers how much of an index the source does not have.
-    async fn parts(&self, shelf: &Shelf<'_>, manifest: &Manifest, depth: usize) -> Result<usize, Trouble> {
+    async fn parts(
+        &self,
+        shelf: &Shelf<'_>,
+        manifest: &Manifest,
+        time: Option<SourceTime>,
+        depth: usize,
+    ) -> Result<usize, Trouble> {
         let mut absent = 0;
         for child in manifest.children() {
-            if !self.manifest(shelf, child.digest, &[], depth + 1, None).await? {
+            if !self.manifest(shelf, (child.digest, time), &[], depth + 1, None).await? {
                 absent += 1;
             }
         }
@@ -307,7 +317,7 @@ impl<'a> Copier<'a> {
             if shelf.referred.borrow().contains(&one) {
                 continue;
             }
-            let trouble = match self.manifest(shelf, one, &[], depth + 1, None).await {
+            let trouble = match self.manifest(shelf, (one, None), &[], depth + 1, None).await {
                 Ok(true) => continue,
                 Ok(false) => Trouble::One("the source lists it and does not have it".into()),
                 Err(trouble) => trouble,

@@ -68,6 +68,8 @@ struct Artifact {
     tags: Option<Vec<Named>>,
     #[serde(default)]
     push_time: Time,
+    /// Only a Portolan has it.
+    source_push_time: Option<Time>,
 }
 
 #[derive(Debug, PartialEq, Eq, Deserialize)]
@@ -231,7 +233,8 @@ fn copy_project(theirs: &Connection, copy: &Copier<'_>, registry: Registry<'_>, 
 impl Artifact {
     /// A new tag counts as a push.
     fn pushed(&self) -> Time {
-        self.tags.iter().flatten().map(|tag| tag.push_time).fold(self.push_time, Ord::max)
+        let pushed = self.tags.iter().flatten().map(|tag| tag.push_time).fold(self.push_time, Ord::max);
+        self.source_push_time.unwrap_or(pushed)
     }
 
     fn root(self) -> (Digest, Vec<Tag>) {

@@ -8,6 +8,7 @@ use http::header::{CONTENT_RANGE, CONTENT_TYPE, LOCATION, RANGE, RETRY_AFTER};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use protocol::seam::Clock;
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
+use services::proxy::SourceTime;
 
 use super::tally::Trouble;
 use crate::connection::{Answer, Connection};
@@ -188,8 +189,9 @@ impl Target<'_> {
         digest: &Digest,
         (bytes, media_type): (&Bytes, &MediaType),
         tags: &[Tag],
+        time: Option<SourceTime>,
     ) -> Result<(), Trouble> {
-        let mut headers = HeaderMap::new();
+        let mut headers = HeaderMap::from_iter(time.and_then(SourceTime::header));
         headers.extend(media_type.as_str().parse().ok().map(|kind| (CONTENT_TYPE, kind)));
         let mut rest = tags;
         loop {

@@ -87,6 +87,7 @@ impl House {
             description: String::new(),
             creator: "u1".into(),
             disabled: false,
+            ignore_pulls: false,
             secret: kept,
         };
         let id = self.change(|draft| draft.create_robot(&new)).await;

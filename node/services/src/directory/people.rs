@@ -163,6 +163,7 @@ impl DirectoryDraft<'_> {
             updated,
             verifier: said,
             outside: None,
+            ignore_pulls: false,
         };
         self.tell(&told(name, None, Some(&user)));
         self.keep(verifier_name(name, &user), Some(verifier));
@@ -225,6 +226,14 @@ impl DirectoryDraft<'_> {
         self.change_user(id, |user| {
             (user.email, user.real_name, user.comment) = (email, real_name, comment);
         })
+    }
+
+    /// Sets whether a person's pulls do not count as a use of the image.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Absent`].
+    pub fn set_ignore_pulls(&mut self, id: u32, ignore_pulls: bool) -> Result<(), DirectoryError> {
+        self.change_user(id, |user| user.ignore_pulls = ignore_pulls)
     }
 
     /// Makes a person an administrator of the system, or no more.

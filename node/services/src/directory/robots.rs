@@ -36,6 +36,8 @@ pub struct NewRobotEntry {
     pub description: String,
     /// Whether it is shut out at first.
     pub disabled: bool,
+    /// Whether its pulls do not count as a use of the image.
+    pub ignore_pulls: bool,
     /// Who makes it.
     pub creator: String,
     /// The hash of its secret.
@@ -53,6 +55,8 @@ pub struct RobotChange {
     pub description: Option<String>,
     /// Whether it is shut out.
     pub disabled: Option<bool>,
+    /// Whether its pulls do not count as a use of the image.
+    pub ignore_pulls: Option<bool>,
     /// The hash of a new secret.
     pub secret: Option<[u8; 32]>,
 }
@@ -129,6 +133,7 @@ impl DirectoryDraft<'_> {
             creator: new.creator.clone(),
             created: self.now,
             updated: self.now,
+            ignore_pulls: new.ignore_pulls,
         };
         self.put_robot(scope, &new.name, None, Some(robot));
         Ok(id)
@@ -170,6 +175,7 @@ impl DirectoryDraft<'_> {
         }
         robot.description = change.description.clone().unwrap_or(robot.description);
         robot.disabled = change.disabled.unwrap_or(robot.disabled);
+        robot.ignore_pulls = change.ignore_pulls.unwrap_or(robot.ignore_pulls);
         robot.secret = change.secret.unwrap_or(robot.secret);
         check(robot.days, &robot.description)?;
         if robot == old.is.is {

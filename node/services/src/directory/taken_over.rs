@@ -374,6 +374,7 @@ mod tests {
             days: None,
             description: String::new(),
             disabled: false,
+            ignore_pulls: false,
             creator: "ben".into(),
             secret: [7; 32],
         };

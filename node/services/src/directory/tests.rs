@@ -55,6 +55,7 @@ impl House {
             days: None,
             description: String::new(),
             disabled: false,
+            ignore_pulls: false,
             creator: "u1".into(),
             secret: [1; 32],
         };
@@ -171,6 +172,7 @@ async fn a_robot_of_the_system_may_nothing_in_a_later_project_of_that_name() {
         days: None,
         description: String::new(),
         disabled: false,
+        ignore_pulls: false,
         creator: "u1".into(),
         secret: [1; 32],
     };
@@ -423,6 +425,7 @@ impl House {
                     days: None,
                     description: format!("r{nonce}"),
                     disabled: false,
+                    ignore_pulls: false,
                     creator: "u1".into(),
                     secret: [1; 32],
                 };
@@ -492,6 +495,7 @@ async fn a_node_that_starts_again_has_the_book_of_before() {
             days: Some(3),
             description: String::new(),
             disabled: false,
+            ignore_pulls: false,
             creator: "u1".into(),
             secret: [start; 32],
         };

@@ -8,7 +8,7 @@ use super::permission::{Permission, Resource, Verb};
 use super::rights::{self, AccessTarget};
 use super::{AdminPermit, CatalogPermit, CreateProject, Permit, ProjectPermit, RepositoryRight, Sight, SystemPermit};
 use crate::auth::{Actor, Principal, PrincipalKind, RepositoryAction, TokenScope};
-use crate::directory::{Directory, ProjectEntry};
+use crate::directory::{Directory, DirectorySnapshot, ProjectEntry};
 
 /// Why there is no permit.
 ///
@@ -40,6 +40,15 @@ pub const fn permission_of(action: RepositoryAction) -> Permission {
     }
 }
 
+/// Whether an account is marked as one whose pulls are no use of the image.
+fn ignores_pulls(book: &DirectorySnapshot, account: PrincipalKind) -> bool {
+    match account {
+        PrincipalKind::User(id) => book.user_by_id(id).is_some_and(|user| user.is.ignore_pulls),
+        PrincipalKind::Robot(id) => book.robot_by_id(id).is_some_and(|robot| robot.is.is.ignore_pulls),
+        PrincipalKind::Anonymous | PrincipalKind::Operator => false,
+    }
+}
+
 /// Decides who may do what.
 #[derive(Clone, Debug)]
 pub struct Gate {
@@ -62,17 +71,20 @@ impl Gate {
         principal: &Principal,
         repository: &RepositoryName,
     ) -> Result<Permit<R>, AccessDenial> {
-        let project = || self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope));
+        let project = |book: &DirectorySnapshot| book.project(&repository.project()).map(|project| project.scope);
         if self.allows(principal, R::ACTION, repository) && principal.scope_allows(R::ACTION, repository) {
-            return Ok(Permit::new(principal, repository, project()));
+            let (project, ignores_pulls) =
+                self.directory.read(|book| (project(book), ignores_pulls(book, principal.kind())));
+            return Ok(Permit { ignores_pulls, ..Permit::new(principal, repository, project) });
         }
         if R::ACTION == RepositoryAction::Pull
             && principal.is_scanner()
-            && let Some(project) = project().filter(|project| principal.scans(*project, repository))
+            && let Some(project) = self.directory.read(project).filter(|project| principal.scans(*project, repository))
         {
             // A scanner pulls for the node itself.
             let permit = Permit::new(principal, repository, Some(project));
-            return Ok(Permit { holder: PrincipalKind::Operator, is_for_scanner: true, ..permit });
+            let skips = self.directory.read(|book| book.configured_flag("scanner_skip_update_pulltime"));
+            return Ok(Permit { holder: PrincipalKind::Operator, ignores_pulls: skips == Some(true), ..permit });
         }
         Err(denied(principal))
     }
@@ -89,7 +101,7 @@ impl Gate {
             .or_else(|| self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope)));
         let (holder, repository) = (PrincipalKind::Anonymous, repository.clone());
         let right = std::marker::PhantomData;
-        Permit { actor, holder, repository, project, is_for_scanner: false, is_of_pull_key: false, right }
+        Permit { actor, holder, repository, project, ignores_pulls: false, is_of_pull_key: false, right }
     }
 
     /// Whether the account behind `principal` has the right, within the limits of its access key, whatever token was
@@ -225,7 +237,7 @@ impl Gate {
         &self,
         principal: &Principal,
         permission: Permission,
-        find: impl FnOnce(&crate::directory::DirectorySnapshot) -> Option<Arc<ProjectEntry>>,
+        find: impl FnOnce(&DirectorySnapshot) -> Option<Arc<ProjectEntry>>,
     ) -> Result<ProjectPermit, AccessDenial> {
         if !principal.scope_allows_administration() {
             return Err(AccessDenial::Challenge);

@@ -63,7 +63,7 @@ pub struct Permit<R> {
     holder: PrincipalKind,
     repository: RepositoryName,
     project: Option<ScopeId>,
-    is_for_scanner: bool,
+    ignores_pulls: bool,
     /// It was obtained with an access key that can't push here, or with a token for such a key.
     is_of_pull_key: bool,
     right: PhantomData<fn() -> R>,
@@ -74,7 +74,7 @@ impl<R: RepositoryRight> Permit<R> {
         let (actor, holder) = (principal.actor(), principal.kind());
         let (repository, is_of_pull_key) =
             (repository.clone(), !principal.key_allows(RepositoryAction::Push, || project));
-        Self { actor, holder, repository, project, is_for_scanner: false, is_of_pull_key, right: PhantomData }
+        Self { actor, holder, repository, project, ignores_pulls: false, is_of_pull_key, right: PhantomData }
     }
 
     /// The same permit, with another name in records and the audit log.
@@ -82,10 +82,10 @@ impl<R: RepositoryRight> Permit<R> {
         Self { actor, ..self }
     }
 
-    /// Whether a scanner holds it by its pass. Its holder is then the operator.
+    /// Whether its pulls do not count as a use of the image.
     #[must_use]
-    pub const fn is_for_scanner(&self) -> bool {
-        self.is_for_scanner
+    pub const fn ignores_pulls(&self) -> bool {
+        self.ignores_pulls
     }
 
     /// The account that holds it.

@@ -1,10 +1,10 @@
-//! What only Harbor's own API tells or does: repositories, labels, and new projects. No state.
+//! What only Harbor's own API tells or does: repositories, labels, times of pushes, and new projects. No state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method};
-use protocol::Digest;
+use protocol::{Digest, Timestamp};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -30,6 +30,36 @@ struct Named {
 struct Labelled {
     digest: Digest,
     labels: Option<Vec<Named>>,
+}
+
+#[derive(Debug, Deserialize)]
+struct TagTime {
+    #[serde(default)]
+    push_time: wire::Time,
+}
+
+/// The times in an artifact of Harbor's API.
+#[derive(Debug, Deserialize)]
+struct ArtifactTimes {
+    #[serde(default)]
+    push_time: wire::Time,
+    /// Only a Portolan has it.
+    source_push_time: Option<wire::Time>,
+    tags: Option<Vec<TagTime>>,
+}
+
+impl ArtifactTimes {
+    /// The time that gives the artifact's age there. A new tag counts as a push.
+    fn first_pushed(&self) -> Option<Timestamp> {
+        let pushed = self.tags.iter().flatten().map(|tag| tag.push_time).fold(self.push_time, Ord::max);
+        self.source_push_time.unwrap_or(pushed).timestamp()
+    }
+}
+
+/// The path of a repository's artifacts; `None` for a name without a project.
+fn artifacts_of(repository: &RemoteName) -> Option<String> {
+    let (project, below) = repository.as_str().split_once('/')?;
+    Some(format!("/projects/{project}/repositories/{}/artifacts", below.replace('/', "%252F")))
 }
 
 impl UpstreamClient {
@@ -93,11 +123,29 @@ impl UpstreamClient {
         &self,
         repository: &RemoteName,
     ) -> Result<BTreeMap<Digest, Vec<String>>, UpstreamWriteError> {
-        let Some((project, below)) = repository.as_str().split_once('/') else { return Ok(BTreeMap::new()) };
-        let below = below.replace('/', "%252F");
-        let path = format!("/projects/{project}/repositories/{below}/artifacts?with_label=true&with_tag=false&");
+        let Some(artifacts) = artifacts_of(repository) else { return Ok(BTreeMap::new()) };
+        let path = format!("{artifacts}?with_label=true&with_tag=false&");
         let names = |one: Labelled| (one.digest, one.labels.into_iter().flatten().map(|label| label.name).collect());
         Ok(self.harbor_list::<Labelled>(&path).await?.into_iter().map(names).collect())
+    }
+
+    /// The time that gives the age of an artifact; `None` if the API does not tell this login.
+    ///
+    /// # Errors
+    /// [`UpstreamError`].
+    pub async fn harbor_first_pushed(
+        &self,
+        repository: &RemoteName,
+        digest: &Digest,
+    ) -> Result<Option<Timestamp>, UpstreamError> {
+        let Some(artifacts) = artifacts_of(repository) else { return Ok(None) };
+        let answer = self.ask_harbor(&format!("{artifacts}/{digest}?with_tag=true"), bare(Method::GET)).await?;
+        if answer.status() != 200 {
+            answer.leave().await;
+            return Ok(None);
+        }
+        let times = serde_json::from_slice::<ArtifactTimes>(&answer.whole(MAX_PAGE).await?);
+        Ok(times.ok().and_then(|times| times.first_pushed()))
     }
 
     /// Creates the project of a repository as a private one, if it is missing. Returns whether it did. A refusal is no

@@ -33,6 +33,7 @@ mod pool;
 mod preset;
 mod push;
 mod referrers;
+mod source_time;
 #[cfg(test)]
 pub(crate) mod stage;
 mod tags;
@@ -64,6 +65,7 @@ pub use pace::UpstreamThrottle;
 pub use place::{RemoteOrigin, RemoteOriginError};
 pub use preset::{PresetError, RegistryVendor};
 pub use push::{REPLICATED_FROM, RemoteChange, RemoteUpload, UploadSource};
+pub use source_time::SourceTime;
 pub use tags::Page;
 pub use terms::{
     ClientCertificate, Limits, Login, OutboundProxy, Trust, UpstreamCredentials, UpstreamSecret, UpstreamTerms,

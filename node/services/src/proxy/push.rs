@@ -7,7 +7,6 @@ use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, R
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use protocol::{Digest, MediaType, Reference};
 
-use super::UpstreamClient;
 use super::error::{Stage, UpstreamError, UpstreamViolation};
 use super::name::RemoteName;
 use super::outgoing::Outgoing;
@@ -16,6 +15,7 @@ use super::pool::{Answer, Question, Size};
 use super::terms::UpstreamTimeouts;
 use super::within::within;
 use super::writing::{UpstreamWriteError, bare, location, refusal};
+use super::{SourceTime, UpstreamClient};
 
 /// Names the registry where a change was first made. A Portolan refuses its own changes when they come back.
 pub const REPLICATED_FROM: HeaderName = HeaderName::from_static("portolan-replicated-from");
@@ -254,9 +254,11 @@ impl UpstreamClient {
         (repository, reference): (&RemoteName, &Reference),
         (media_type, bytes): (&MediaType, Bytes),
         origin: &str,
+        source_time: Option<SourceTime>,
     ) -> Result<RemoteChange, UpstreamWriteError> {
         let mut question = Question { body: bytes, ..bare(Method::PUT) };
         question.headers.extend(header(media_type.as_str()).map(|said| (CONTENT_TYPE, said)));
+        question.headers.extend(source_time.and_then(SourceTime::header));
         question.headers.extend(header(origin).map(|origin| (REPLICATED_FROM, origin)));
         let place = self.below(repository, &format!("manifests/{reference}"));
         let (answer, _) = self.write(&self.scope(repository, PUSH), place, &question).await?;

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use protocol::{Digest, Reference, RepositoryName, Tag};
+use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 
 use super::artifacts::{MAX_ACCESSORIES, parse};
 use super::shelf::proven;
 use super::{InternalFault, ManifestError, Registry, ShelfError};
 use crate::policy::{Permission, ProjectPermit, Resource, Verb};
+use crate::proxy::SourceTime;
 use storage::meta::{DeletedManifest, DeletedTag, PublishManifest, StoredManifest};
 
 const DELETE: Permission = Permission::new(Resource::Artifact, Verb::Delete);
@@ -35,7 +36,7 @@ impl Registry {
         self.is_own(name)?;
         let stored = self.pushed_manifest(name, reference).await?.ok_or(ShelfError::UnknownArtifact)?;
         // Of two who ask at once one makes it: whether it is there is found by the transaction that writes it.
-        match self.publish_stored(permit, name, stored, (vec![tag], true), request).await {
+        match self.publish_stored(permit, name, stored, (vec![tag], true), None, request).await {
             Err(ShelfError::Manifest(ManifestError::TagExists(tag))) => Err(ShelfError::TagExists(tag)),
             done => done,
         }
@@ -56,23 +57,29 @@ impl Registry {
         proven(permit, PUSH, name)?;
         self.is_own(name)?;
         let stored = self.pushed_manifest(name, &Reference::Digest(digest)).await?;
-        self.publish_stored(permit, name, stored.ok_or(ShelfError::UnknownArtifact)?, (vec![tag], false), request).await
+        self.publish_stored(permit, name, stored.ok_or(ShelfError::UnknownArtifact)?, (vec![tag], false), None, request)
+            .await
     }
 
     /// Publishes in `name` a manifest that is here already, in this or another repository, under tags that may have to
-    /// be new.
+    /// be new. `source_pushed`: for a copy, the time that gives its age.
     pub(super) async fn publish_stored(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
         stored: StoredManifest,
         (tags, tags_are_new): (Vec<Tag>, bool),
+        source_pushed: Option<Timestamp>,
         request: &Arc<str>,
     ) -> Result<(), ShelfError> {
         let StoredManifest { digest, media_type, bytes } = stored;
         let parsed = parse(&bytes, &media_type)?;
         let act = self.act(permit.actor(), request);
-        let publish = PublishManifest::of(name, digest, &parsed, bytes, self.store.due(), act);
+        let mut publish = PublishManifest::of(name, digest, &parsed, bytes, self.store.due(), act);
+        if let Some(at) = source_pushed {
+            publish.source_pushed =
+                Some(Box::pin(self.time_of_copy((name, &digest), &parsed, SourceTime::Pushed(at))).await?);
+        }
         let (sparse, quota) = (permit.project().settings.sparse, self.quota_of(permit.name()));
         self.publish_or_hold(PublishManifest {
             project: Some(permit.project().scope),

@@ -61,6 +61,8 @@ pub struct Artifact {
     pub accessories: Vec<ArtifactView>,
     /// Its labels, by id.
     pub labels: Vec<LabelEntry>,
+    /// For a copy: when it was pushed or built at its source.
+    pub source_pushed: Option<protocol::Timestamp>,
 }
 
 /// Which artifacts are looked through, and what is to be known of each.
@@ -343,7 +345,8 @@ impl Registry {
         }
         room.immutable.take_if(|(project, _)| project.as_str() != name.project_str());
         let immutable = room.immutable.get_or_insert_with(|| (name.project(), self.immutable_tags(name))).1.clone();
-        Ok(Artifact { view, repository, tags, immutable, described, accessories, labels })
+        let source_pushed = self.source_pushed(name, &view.digest).await?;
+        Ok(Artifact { view, repository, tags, immutable, described, accessories, labels, source_pushed })
     }
 
     /// Adds what the config says, when its kind has one that is shown.

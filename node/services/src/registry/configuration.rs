@@ -479,7 +479,7 @@ mod tests {
         ("robot_token_duration", include_str!("../../../wire/src/settings.rs")),
         ("scanner_database", include_str!("scanning/built_in.rs")),
         ("scanner_java_database", include_str!("scanning/built_in.rs")),
-        ("scanner_skip_update_pulltime", include_str!("manifests.rs")),
+        ("scanner_skip_update_pulltime", include_str!("../policy/gate.rs")),
         ("self_registration", include_str!("../policy/accounts.rs")),
         ("session_timeout", include_str!("../auth/authenticator.rs")),
         ("storage_per_project", include_str!("governed/quota.rs")),

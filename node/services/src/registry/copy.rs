@@ -58,11 +58,12 @@ impl Registry {
             for (digest, mut tags) in order {
                 let stored = self.in_source(&source, digest).await?;
                 self.mount_blobs(permit, &source, to, &stored, request).await?;
+                let pushed = self.first_pushed(source.repository, &digest).await?;
                 while tags.len() > TAGS_AT_ONCE {
                     let batch = tags.split_off(tags.len() - TAGS_AT_ONCE);
-                    self.publish_stored(permit, to, stored.clone(), (batch, false), request).await?;
+                    self.publish_stored(permit, to, stored.clone(), (batch, false), pushed, request).await?;
                 }
-                self.publish_stored(permit, to, stored, (tags, false), request).await?;
+                self.publish_stored(permit, to, stored, (tags, false), pushed, request).await?;
             }
             // Signatures are copied after their image, whose tag a gate has held meanwhile.
             Box::pin(self.promote_held_tags(Some(to))).await;

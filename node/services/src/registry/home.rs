@@ -155,7 +155,16 @@ impl Registry {
         let act = Act { actor: actor.into(), at: self.clock.now(), request: request.into(), via };
         let publish = PublishManifest::of(&repository, digest, &parsed, found.bytes, self.store.due(), act);
         let (sparse, quota) = (project.sparse, self.quota_of(&project.name));
-        let publish = PublishManifest { project: Some(scope), tags, tags_are_new: are_new, sparse, quota, ..publish };
+        let source_pushed = self.source_pushed_at(peer, &repository, &digest).await?;
+        let publish = PublishManifest {
+            project: Some(scope),
+            tags,
+            tags_are_new: are_new,
+            sparse,
+            quota,
+            source_pushed,
+            ..publish
+        };
         // The manifest's record counts by its size: about a KiB for every twelve parts.
         let records = publish.tags.len() + 1 + (publish.blobs.len() + publish.children.len()) / 12;
         let mut published = self.publish_here(publish.clone()).await;

@@ -11,6 +11,7 @@ use super::security::{MAX_HELD_TAGS, PullRefusal};
 use super::{InternalFault, Registry};
 use crate::fetch::FetchError;
 use crate::policy::{self, DeleteRight, Permit, PullRight};
+use crate::proxy::SourceTime;
 use storage::meta::{DeletedManifest, PublishManifest, PublishOutcome, StoredManifest};
 use storage::store::StoreError;
 
@@ -128,6 +129,8 @@ pub struct ManifestPush {
     pub media_type: Option<MediaType>,
     /// The exact bytes.
     pub body: Bytes,
+    /// For a copy from another registry: its age there.
+    pub source_time: Option<SourceTime>,
 }
 
 /// A manifest that is now part of the repository, durable.
@@ -167,11 +170,9 @@ impl Registry {
 
     /// Counts a pull: the manifest was given, and not by its name alone.
     pub fn count_pull(&self, permit: &Permit<PullRight>, reference: &Reference, digest: &Digest) {
-        let skips_scanners = || self.directory.read(|book| book.configured_flag("scanner_skip_update_pulltime"));
-        if permit.is_for_scanner() && skips_scanners() == Some(true) {
-            return;
+        if !permit.ignores_pulls() {
+            self.pulls.count(permit.repository(), *digest, reference, self.clock.now());
         }
-        self.pulls.count(permit.repository(), *digest, reference, self.clock.now());
     }
 
     /// Publishes a manifest: checked, complete, and durable when this returns. The work goes on when the client hangs
@@ -191,7 +192,11 @@ impl Registry {
         let act = self.act(permit.actor(), request);
         let project = self.project_for_push(&permit.repository().project(), &act).await?;
         let project = project.ok_or(ManifestError::NoProject)?;
-        let publish = PublishManifest::of(permit.repository(), digest, &parsed, push.body, self.store.due(), act);
+        let mut publish = PublishManifest::of(permit.repository(), digest, &parsed, push.body, self.store.due(), act);
+        if let Some(source) = push.source_time {
+            let dated = Box::pin(self.time_of_copy((permit.repository(), &digest), &parsed, source));
+            publish.source_pushed = Some(dated.await?);
+        }
         let publish = PublishManifest {
             project: permit.project(),
             tags: tags.clone(),

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::Registry;
-use crate::auth::{AuthError, Authenticator, ClientSecret, WeakPassword, check_rules};
+use crate::auth::{AuthError, Authenticator, ClientSecret, PrincipalKind, WeakPassword, check_rules};
 use crate::directory::{DirectoryError, Profile, SiteSelector};
 use crate::policy::{AdminPermit, CreateUser, PersonPermit, SystemPermit, rights};
 
@@ -120,6 +120,30 @@ impl Registry {
         check_profile(profile)?;
         let act = self.act(permit.actor(), request);
         self.directory.change(&act, |draft| draft.describe_user(permit.user(), profile)).await
+    }
+
+    /// Sets whether a person's pulls do not count as a use of the image. Only an administrator changes that for their own
+    /// account.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    pub async fn set_ignore_pulls(
+        &self,
+        permit: &PersonPermit,
+        ignore_pulls: bool,
+        request: &Arc<str>,
+    ) -> Result<(), DirectoryError> {
+        let act = self.act(permit.actor(), request);
+        let change = self.directory.change(&act, |draft| {
+            let is_change =
+                draft.book.user_by_id(permit.user()).is_some_and(|user| user.is.ignore_pulls != ignore_pulls);
+            if is_change && permit.is_own() && !rights::is_administrator(draft.book, PrincipalKind::User(permit.user()))
+            {
+                return Err(DirectoryError::Refused("only an administrator can change ignore_pulls".into()));
+            }
+            draft.set_ignore_pulls(permit.user(), ignore_pulls)
+        });
+        change.await
     }
 
     /// Deletes another person's account.

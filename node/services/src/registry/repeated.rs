@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use protocol::Timestamp;
 use protocol::identity::NodeSecret;
-use protocol::record::value::{TagMode, TagValue, Value};
+use protocol::record::value::{ManifestValue, TagMode, TagValue, Value};
 use protocol::record::{HybridTime, Incarnation, Position, RecordDraft, RecordKind, StoredRecord, ValueLayout as _};
 use protocol::view::{ImmutableTags, Topic};
 
@@ -95,7 +95,9 @@ impl Voice<'_> {
         match Value::read(topic.kind, value) {
             Ok(Value::Pushed(_)) if pushed_as(held).is_some() => {
                 let is_there = there.iter().any(|head| pushed_as(head).is_some());
-                Ok((!is_there && !self.was_said(&there, held).await?).then(|| (topic, value.to_vec())))
+                let reads_fields = self.into.trust().levels(self.secret.key()).keeps_unknown_fields();
+                let value = ManifestValue::undated(value).filter(|_| !reads_fields).unwrap_or_else(|| value.to_vec());
+                Ok((!is_there && !self.was_said(&there, held).await?).then_some((topic, value)))
             }
             Ok(Value::Tagged(TagValue { digest: Some(digest), .. })) => {
                 let Some((repository, tag)) = topic.key.as_tag() else { return Ok(None) };

@@ -38,6 +38,8 @@ pub struct NewRobot {
     pub description: String,
     /// Whether it is shut out at first.
     pub disabled: bool,
+    /// Whether its pulls do not count as a use of the image.
+    pub ignore_pulls: bool,
 }
 
 /// What is to be different about a robot.
@@ -51,6 +53,8 @@ pub struct RobotWish {
     pub description: Option<String>,
     /// Whether it is shut out.
     pub disabled: Option<bool>,
+    /// Whether its pulls do not count as a use of the image.
+    pub ignore_pulls: Option<bool>,
 }
 
 /// How a record names the account that made a robot: by its id, which is nobody else's ever.
@@ -189,13 +193,22 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<(u32, ClientSecret), DirectoryError> {
         let project = permit.project().map(|project| project.name.clone());
-        let NewRobot { name, gifts, days, description, disabled } = new;
+        let NewRobot { name, gifts, days, description, disabled, ignore_pulls } = new;
         check_gifts(project.as_ref(), &gifts)?;
         let (secret, kept) = auth.new_robot_secret();
         let permissions = record(&gifts);
         let creator = creator_word(permit.holder());
-        let asked =
-            directory::NewRobotEntry { name, project, permissions, days, description, disabled, creator, secret: kept };
+        let asked = directory::NewRobotEntry {
+            name,
+            project,
+            permissions,
+            days,
+            description,
+            disabled,
+            ignore_pulls,
+            creator,
+            secret: kept,
+        };
         let act = self.act(permit.actor(), request);
         let make = self.directory.change(&act, |draft| {
             permit.within().map_or(Ok(()), |within| still(draft.book, within))?;
@@ -219,8 +232,9 @@ impl Registry {
         let project = permit.project().map(|project| &project.name);
         let gifts = wish.gifts.as_deref();
         gifts.map_or(Ok(()), |gifts| check_gifts(project, gifts))?;
-        let RobotWish { days, description, disabled, .. } = wish.clone();
-        let change = RobotChange { permissions: gifts.map(record), days, description, disabled, secret: None };
+        let RobotWish { days, description, disabled, ignore_pulls, .. } = wish.clone();
+        let change =
+            RobotChange { permissions: gifts.map(record), days, description, disabled, ignore_pulls, secret: None };
         let act = self.act(permit.actor(), request);
         let change = self.directory.change(&act, |draft| {
             let robot = robot_of(draft.book, permit, id)?;

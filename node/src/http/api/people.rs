@@ -73,6 +73,7 @@ fn shown(ask: &Ask<'_>, user: &UserEntry) -> UserResp {
         admin_role_in_auth: user.is.outside.as_ref().is_some_and(|outside| outside.administrator),
         disabled: user.is.disabled,
         login_at: login_at.unwrap_or_default(),
+        ignore_pulls: user.is.ignore_pulls,
         oidc_user_meta: ask.visible(|directory| directory.oidc_user(user)),
         identity: ask.visible(|directory| directory.identity(user)),
         creation_time: time(user.is.created),
@@ -187,8 +188,14 @@ pub(super) async fn describe(ask: &mut Ask<'_>) -> Result<Response, Error> {
     person(ask, Some(UPDATE))?;
     let asked: UserProfile = ask.read().await?;
     let permit = person(ask, Some(UPDATE))?;
-    let profile = profile(asked.email, asked.realname, asked.comment);
-    ask.call.registry().describe_person(&permit, &profile, &ask.call.id).await?;
+    let has_profile = asked.email.is_some() || asked.realname.is_some() || asked.comment.is_some();
+    if has_profile || asked.ignore_pulls.is_none() {
+        let profile = profile(asked.email, asked.realname, asked.comment);
+        ask.call.registry().describe_person(&permit, &profile, &ask.call.id).await?;
+    }
+    if let Some(ignore_pulls) = asked.ignore_pulls {
+        ask.call.registry().set_ignore_pulls(&permit, ignore_pulls, &ask.call.id).await?;
+    }
     Ok(Ask::done())
 }
 

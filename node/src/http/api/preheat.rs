@@ -18,7 +18,7 @@ use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::Resource::{self, PreheatInstance as Instance, PreheatPolicy as Policy};
 use crate::policy::Verb::{self, Create, Delete, List, Read, Update};
-use crate::registry::governed::{GovernedPermit, KindAccess, ListFilters, PolicyKind};
+use crate::registry::governed::{GovernedPermit, KindAccess, ListFilters, PolicyChange, PolicyKind};
 
 /// The id, name and vendor of the one instance.
 const MESH_ID: i64 = 1;
@@ -172,6 +172,7 @@ async fn save(ask: &mut Ask<'_>, verb: Verb) -> Result<Response, Error> {
     let old = if verb == Create { None } else { Some(named_policy(ask).await?) };
     let change = translate::change(asked, old.as_ref()).map_err(error::bad_request)?;
     let (permit, name) = (permit(ask, verb)?, change.name.clone().unwrap_or_default());
+    let change = PolicyChange { request: change, creates_preheat: old.is_none() };
     ask.call.registry().save_item::<PolicyKind>(&permit, old.as_ref().map(|old| old.id), change, &ask.call.id).await?;
     let project = ask.matched.param("project_name").unwrap_or_default();
     Ok(if old.is_some() {

@@ -94,6 +94,7 @@ fn shown(directory: VisibleDirectory<'_>, robot: &RobotEntry) -> Robot {
         duration: Some(robot.is.is.days.map_or(-1, i64::from)),
         editable: true,
         disable: robot.is.is.disabled,
+        ignore_pulls: robot.is.is.ignore_pulls,
         expires_at: expires_at(robot),
         permissions: places.into_iter().map(permission).collect(),
         creator_type: creator_type.to_owned(),
@@ -275,7 +276,8 @@ pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let permit = permit(ask, Verb::Create, project.as_ref())?;
     let name = asked.name.unwrap_or_default();
     let (description, disabled) = (asked.description.unwrap_or_default(), asked.disable.unwrap_or_default());
-    let new = NewRobot { name, gifts, days, description, disabled };
+    let new =
+        NewRobot { name, gifts, days, description, disabled, ignore_pulls: asked.ignore_pulls.unwrap_or_default() };
     let registry = ask.call.registry();
     let made = registry.create_robot(&permit, ask.call.authenticator(), new, &ask.call.id).await;
     let (id, secret) = made.map_err(given)?;
@@ -314,6 +316,7 @@ pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
         days: asked.duration.map(days).transpose()?,
         description: asked.description,
         disabled: asked.disable,
+        ignore_pulls: asked.ignore_pulls,
     };
     let change = ask.call.registry().change_robot(&permit, robot.is.is.id, &wish, &ask.call.id);
     change.await.map_err(given)?;

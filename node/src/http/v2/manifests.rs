@@ -17,6 +17,7 @@ use crate::policy::{DeleteRight, PullRight, PushRight};
 use crate::registry::mirror::MirroredManifest;
 use crate::registry::{self, ManifestError, PushedManifest};
 use services::fetch::FetchError;
+use services::proxy::SourceTime;
 
 const OCI_SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
 const OCI_TAG: HeaderName = HeaderName::from_static("oci-tag");
@@ -126,14 +127,14 @@ pub(super) async fn put(
     call.permit::<PushRight>(name)?;
     call.registry().check_region(name)?;
     let tags = call.query()?.all("tag").map(str::parse).collect::<Result<Vec<Tag>, _>>()?;
-    let media_type = content_type(call)?;
+    let (media_type, source_time) = (content_type(call)?, source_time(call)?);
     let length = call.content_length().map_or(MAX_BYTES, |length| usize::try_from(length).unwrap_or(usize::MAX));
     if length > MAX_BYTES {
         return Err(Error::too_large(MAX_BYTES as u64, "a manifest"));
     }
     let party = surveys::party(call);
     let body = body.collect(length, "a manifest", (&call.app.collected, party)).await?;
-    let push = registry::ManifestPush { reference: reference.clone(), tags, media_type, body };
+    let push = registry::ManifestPush { reference: reference.clone(), tags, media_type, body, source_time };
     if push.body.len() < LARGE {
         return publish(call, name, push).await;
     }
@@ -175,6 +176,14 @@ fn created(name: &RepositoryName, pushed: &PushedManifest) -> Response {
 /// Where the change was first made, if another registry's replication rule sends it.
 fn origin(call: &Call) -> Option<&str> {
     call.headers().get(services::proxy::REPLICATED_FROM)?.to_str().ok()
+}
+
+/// The age of the image, if a replication rule or an import sends it.
+fn source_time(call: &Call) -> Result<Option<SourceTime>, Error> {
+    let wrong = || {
+        Error::bad("MANIFEST_INVALID", "Portolan-Source-Time must be pushed=N or copied=N, in milliseconds since 1970")
+    };
+    call.headers().get(SourceTime::HEADER).map(|value| SourceTime::parse(value).ok_or_else(wrong)).transpose()
 }
 
 fn content_type(call: &Call) -> Result<Option<MediaType>, Error> {

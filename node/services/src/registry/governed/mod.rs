@@ -25,9 +25,10 @@ use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, Stored
 use storage::secrets::SecretSlot;
 
 pub use operations::{GovernedError, GovernedPermit};
+pub use placement_policy::PolicyChange;
 pub use spec::{FieldInput, FieldSpec, ItemPreset, KindAccess, KindCommands, KindRoutes, KindSpec, OperationSpec};
 pub use typed_size::{read_rate, read_size, show_size};
-pub use typed_time::{read_date, read_period, show_date, show_period};
+pub use typed_time::{read_date, read_period, read_retention_period, show_date, show_period, show_retention_period};
 
 macro_rules! kinds {
     ($($module:ident::$kind:ident,)+) => {

@@ -21,6 +21,21 @@ use crate::registry::Registry;
 #[derive(Debug)]
 pub struct PolicyKind;
 
+/// A change of a policy, by either API.
+#[derive(Debug)]
+pub struct PolicyChange {
+    /// The fields to set.
+    pub request: PolicyReq,
+    /// Whether it creates one of Harbor's preheat policies.
+    pub creates_preheat: bool,
+}
+
+impl From<PolicyReq> for PolicyChange {
+    fn from(request: PolicyReq) -> Self {
+        Self { request, creates_preheat: false }
+    }
+}
+
 stored_by_id!(Placement, PLACEMENT);
 
 /// Sets a list. An empty text is left out, so that a command can empty the list.
@@ -167,13 +182,17 @@ impl GovernedResource for PolicyKind {
     type Item = PlacementPolicy;
     type Create = PolicyReq;
     type Update = PolicyReq;
-    type Change = PolicyReq;
+    type Change = PolicyChange;
     type Answer = PolicyInfo;
 
-    fn apply(change: &PolicyReq, policy: &mut PlacementPolicy) -> Result<(), DirectoryError> {
+    fn apply(
+        PolicyChange { request: change, creates_preheat }: &PolicyChange,
+        policy: &mut PlacementPolicy,
+    ) -> Result<(), DirectoryError> {
         if policy.unreadable {
             return Err(invalid("a newer version of Portolan wrote this policy: change it at a site that runs it"));
         }
+        policy.preheat |= *creates_preheat;
         assign(&mut policy.name, &change.name);
         assign(&mut policy.description, &change.description);
         assign(&mut policy.disabled, &change.disabled);
@@ -250,7 +269,7 @@ impl GovernedResource for PolicyKind {
         })
     }
 
-    fn requested_scope(change: &PolicyReq) -> (Option<&str>, Option<i64>) {
-        (change.scope.as_deref(), change.project_id)
+    fn requested_scope(change: &PolicyChange) -> (Option<&str>, Option<i64>) {
+        (change.request.scope.as_deref(), change.request.project_id)
     }
 }

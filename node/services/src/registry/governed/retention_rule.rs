@@ -8,11 +8,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use wire::{Ignored, Time};
 
-use super::FieldInput::{Count, Period, Set, Switch};
+use super::FieldInput::{Count, RetentionPeriod, Set, Switch};
 use super::tag_selection::{self as selection, assign_set};
+use super::typed_time::spell_period;
 use super::{
     FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
-    SecretRules, assign, check_short_name, invalid, read_period, show_period,
+    SecretRules, assign, check_short_name, invalid, read_retention_period, show_period,
 };
 use crate::directory::{DirectoryError, DirectorySnapshot, MAX_ON_ONE, Wording, stored_by_id};
 use crate::policy::Resource;
@@ -47,9 +48,10 @@ pub struct RetentionRuleReq {
     newest: Option<u32>,
     /// Keep so many images of each repository, the last pulled first.
     last_pulled: Option<u32>,
-    /// Keep what was pushed within a period such as `90d`.
+    /// Keep what was pushed within a period such as `90d`, `2w` or `6mo`. Minutes are `min`: `3m` is refused as ambiguous,
+    /// unless it repeats what the rule has.
     pushed_within: Option<String>,
-    /// Keep what any site pulled within a period.
+    /// Keep what any site pulled within a period. A push counts as the first pull.
     pulled_within: Option<String>,
     /// Keep nothing: the rule only puts its repositories under retention.
     nothing: Option<bool>,
@@ -92,12 +94,21 @@ const fn keeps_nothing(limit: KeepLimit) -> bool {
 impl RetentionRuleReq {
     /// The limit of a rule after this request.
     fn limit(&self, old: KeepLimit) -> Result<KeepLimit, DirectoryError> {
-        let period = |field, text: &Option<String>| text.as_deref().map(|text| read_period(field, text)).transpose();
+        // Answers show minutes as `90m`, and a client may send an answer back.
+        let period = |field, text: &Option<String>, limit: fn(u64) -> KeepLimit| match (text.as_deref(), old) {
+            (None, _) => Ok(None),
+            (Some(text), KeepLimit::PushedWithin(stored) | KeepLimit::PulledWithin(stored))
+                if limit(stored) == old && text == show_period(stored) =>
+            {
+                Ok(Some(old))
+            }
+            (Some(text), _) => read_retention_period(field, text).map(|seconds| Some(limit(seconds))),
+        };
         let given = [
             self.newest.map(KeepLimit::Newest),
             self.last_pulled.map(KeepLimit::LastPulled),
-            period("pushed_within", &self.pushed_within)?.map(KeepLimit::PushedWithin),
-            period("pulled_within", &self.pulled_within)?.map(KeepLimit::PulledWithin),
+            period("pushed_within", &self.pushed_within, KeepLimit::PushedWithin)?,
+            period("pulled_within", &self.pulled_within, KeepLimit::PulledWithin)?,
         ];
         let (removed, mut set): (Vec<_>, Vec<_>) = given.into_iter().flatten().partition(|it| keeps_nothing(*it));
         set.extend((self.nothing == Some(true)).then_some(if keeps_nothing(old) { old } else { KeepLimit::Newest(0) }));
@@ -172,10 +183,18 @@ impl GovernedResource for RetentionRuleKind {
                 FieldSpec::new("newest", Count, "Keep only the last pushed images of each repository"),
                 FieldSpec::new("last_pulled", Count, "Keep only the last pulled images of each repository")
                     .flag("last-pulled"),
-                FieldSpec::new("pushed_within", Period, "Keep only what was pushed within this time, such as 90d")
-                    .flag("pushed-within"),
-                FieldSpec::new("pulled_within", Period, "Keep only what any site pulled within this time")
-                    .flag("pulled-within"),
+                FieldSpec::new(
+                    "pushed_within",
+                    RetentionPeriod,
+                    "Keep only what was pushed within this time, such as 90d, 2w or 6mo",
+                )
+                .flag("pushed-within"),
+                FieldSpec::new(
+                    "pulled_within",
+                    RetentionPeriod,
+                    "Keep only what any site pulled, or what was pushed, within this time",
+                )
+                .flag("pulled-within"),
                 FieldSpec::new("nothing", Switch, "Keep nothing: only put the repositories under retention"),
                 selection::DISABLED,
             ],
@@ -242,8 +261,8 @@ impl GovernedResource for RetentionRuleKind {
             KeepLimit::All => ((0, 0), (0, 0), "all".to_owned()),
             KeepLimit::Newest(count) => ((count, 0), (0, 0), format!("the newest {count}")),
             KeepLimit::LastPulled(count) => ((0, count), (0, 0), format!("the {count} last pulled")),
-            KeepLimit::PushedWithin(time) => ((0, 0), (time, 0), format!("pushed within {}", show_period(time))),
-            KeepLimit::PulledWithin(time) => ((0, 0), (0, time), format!("pulled within {}", show_period(time))),
+            KeepLimit::PushedWithin(time) => ((0, 0), (time, 0), format!("pushed within {}", spell_period(time))),
+            KeepLimit::PulledWithin(time) => ((0, 0), (0, time), format!("pulled within {}", spell_period(time))),
         };
         let nothing = keeps_nothing(rule.limit);
         Ok(RetentionRuleInfo {

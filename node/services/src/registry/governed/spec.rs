@@ -201,6 +201,8 @@ pub enum FieldInput {
     Word(&'static [&'static str]),
     /// A length of time, such as `14d`.
     Period,
+    /// A length of time after which something is deleted. Minutes are written `min`.
+    RetentionPeriod,
     /// A day or a time.
     Date,
     /// A set of texts. The flag is repeated.

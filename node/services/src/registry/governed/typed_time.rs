@@ -11,25 +11,73 @@ use super::invalid;
 use crate::directory::DirectoryError;
 
 /// The longest period: ten years.
-const LONGEST: u64 = 3660 * 86_400;
+const LONGEST: u64 = 3660 * DAY;
 
-/// Reads a period such as `14d` as seconds. Nothing and `0` are no time.
+const DAY: u64 = 86_400;
+
+/// The units in seconds, each with its spellings. The last is its name.
+const UNITS: [(u64, &[&str]); 7] = [
+    (365 * DAY, &["y", "year"]),
+    (30 * DAY, &["mo", "month"]),
+    (7 * DAY, &["w", "week"]),
+    (DAY, &["d", "day"]),
+    (3600, &["h", "hour"]),
+    (60, &["m", "min", "minute"]),
+    (1, &["s", "second"]),
+];
+
+/// The number and the unit of a period, in lower case.
+fn split_period(text: &str) -> (String, String) {
+    let text = text.trim().to_ascii_lowercase();
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+    (number.to_owned(), unit.trim().to_owned())
+}
+
+/// Reads a period such as `14d` or `2 weeks` as seconds. A month has 30 days. Nothing and `0` are no time.
 ///
 /// # Errors
 /// [`DirectoryError::Invalid`], naming `field`.
 pub fn read_period(field: &str, text: &str) -> Result<u64, DirectoryError> {
-    let period = match text.trim() {
-        "" | "0" => Some(0),
-        text => text
-            .to_ascii_lowercase()
-            .parse::<Period>()
-            .ok()
-            .filter(|it| it.0.subsec_millis() == 0)
-            .map(|it| it.0.as_secs()),
+    let (number, unit) = split_period(text);
+    let is_unit = |name: &&str| unit == *name || (name.len() > 2 && unit.strip_suffix('s') == Some(*name));
+    let scale = UNITS.iter().find(|(_, names)| names.iter().any(is_unit)).map(|(scale, _)| *scale);
+    let period = match (number.parse::<u64>(), scale) {
+        _ if matches!(text.trim(), "" | "0") => Some(0),
+        (Ok(number), Some(scale)) => number.checked_mul(scale),
+        (Ok(number), None) if unit == "ms" && number.is_multiple_of(1000) => Some(number / 1000),
+        (_, _) => None,
     };
     period.filter(|seconds| *seconds <= LONGEST).ok_or_else(|| {
-        invalid(format!("{field} must be a number with s, m, h or d, such as 14d, of ten years at most, not {text:?}"))
+        invalid(format!(
+            "{field} must be a number with s, min, h, d, w, mo or y, such as 14d, of ten years at most, not {text:?}"
+        ))
     })
+}
+
+/// Reads a period after which something is deleted. `3m` is refused: who means months would lose all but minutes.
+///
+/// # Errors
+/// [`DirectoryError::Invalid`], naming `field`.
+pub fn read_retention_period(field: &str, text: &str) -> Result<u64, DirectoryError> {
+    let (seconds, (number, unit)) = (read_period(field, text)?, split_period(text));
+    if seconds > 0 && unit == "m" {
+        let choices = format!("write {number}mo for months, or {number}min for minutes");
+        return Err(invalid(format!("{field} {text:?} is ambiguous in a rule that deletes: {choices}")));
+    }
+    Ok(seconds)
+}
+
+/// The reverse of [`read_retention_period`].
+#[must_use]
+pub fn show_retention_period(seconds: u64) -> String {
+    show_period(seconds).replace('m', "min")
+}
+
+/// A period in words, in days or a smaller unit: `90 days`.
+pub(super) fn spell_period(seconds: u64) -> String {
+    let (number, unit) = split_period(&show_period(seconds));
+    let name = UNITS.iter().find(|(_, names)| names.contains(&unit.as_str())).and_then(|(_, names)| names.last());
+    format!("{number} {}{}", name.unwrap_or(&"second"), if number == "1" { "" } else { "s" })
 }
 
 /// A period in its largest unit.
@@ -63,6 +111,29 @@ pub fn show_date(at: Timestamp) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_period_that_deletes_is_never_ambiguous() {
+        for (typed, shown, spelled) in [
+            ("3mo", "90d", "90 days"),
+            ("6 Months", "180d", "180 days"),
+            ("2w", "14d", "14 days"),
+            ("1y", "365d", "365 days"),
+            ("1 day", "1d", "1 day"),
+            ("36h", "36h", "36 hours"),
+            ("3min", "3min", "3 minutes"),
+            ("180s", "3min", "3 minutes"),
+        ] {
+            let seconds = read_retention_period("pushed_within", typed).unwrap();
+            assert_eq!((show_retention_period(seconds).as_str(), spell_period(seconds).as_str()), (shown, spelled));
+        }
+        for typed in ["3m", "3M", " 3 m "] {
+            assert!(read_retention_period("pushed_within", typed).unwrap_err().to_string().contains("3mo for months"));
+        }
+        assert!(
+            ["3ms", "mo", "11y", "1.5w", "99999999999999999w"].iter().all(|bad| read_period("grace", bad).is_err())
+        );
+    }
 
     #[test]
     fn what_is_typed_has_one_spelling() {

@@ -3,10 +3,11 @@
 //! This registry is read as a client without rights would read it, so gates and denials apply. It is written by the
 //! ordinary push path, so quotas, audit and held tags apply.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::media_type::OCI_INDEX;
+use protocol::placement::PlacedImage;
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
 use serde_json::{Value, json};
 use storage::meta::{ActorOrigin, Page, StoredManifest};
@@ -16,11 +17,11 @@ use super::error::TransferError;
 use super::origin;
 use super::plan::PAGE;
 use super::together::Locked;
-use super::transfer::{Attempt, Transfer, parsed};
+use super::transfer::{Attempt, Provenance, Transfer, parsed};
 use crate::auth::Actor;
 use crate::directory::{DirectoryError, MADE_BY_ROBOT};
 use crate::policy::{Gate, Permit, RepositoryRight};
-use crate::proxy::{ManifestAnswer, RemoteChange, UpstreamError};
+use crate::proxy::{ManifestAnswer, RemoteChange, SourceTime, UpstreamError};
 use crate::registry::mirror::MirroredManifest;
 use crate::registry::{ManifestPush, NewProject};
 
@@ -114,6 +115,36 @@ impl Attempt<'_> {
         };
         tags.retain(|tag| selection.takes_tag(tag));
         Ok(tags)
+    }
+
+    /// The order in which tags are copied. Other registries take the last one that arrives for the newest.
+    pub(super) async fn oldest_first(&self, tags: BTreeSet<Tag>) -> Result<Vec<Tag>, TransferError> {
+        if self.of.run.rule.pulls {
+            return Ok(Vec::from_iter(tags));
+        }
+        let mut images =
+            Box::pin(self.of.run.registry.placed_images(&self.of.here)).await.map_err(TransferError::lasting)?;
+        images.sort_unstable_by(PlacedImage::cmp_age);
+        let ranks: BTreeMap<&str, usize> =
+            images.iter().flat_map(|image| &image.tags).map(String::as_str).zip(0..).collect();
+        let mut tags = Vec::from_iter(tags);
+        tags.sort_by_cached_key(|tag| ranks.get(tag.as_str()).copied().unwrap_or(usize::MAX));
+        Ok(tags)
+    }
+
+    /// The age of an image at the source.
+    pub(super) async fn source_time(&self, digest: &Digest) -> Result<Option<SourceTime>, TransferError> {
+        let (of, run) = (self.of, self.of.run);
+        if !run.rule.pulls {
+            return Ok(run.registry.first_pushed(&of.here, digest).await?.map(SourceTime::Pushed));
+        }
+        let asks = run.upstream.kind == "harbor" && !run.order.dry_run;
+        let pushed = if asks { self.client.harbor_first_pushed(&of.there, digest).await } else { Ok(None) };
+        match pushed {
+            Ok(Some(at)) => Ok(Some(SourceTime::Pushed(at))),
+            Err(error) if error.is_passing() => Err(error.into()),
+            Ok(None) | Err(_) => Ok(Some(SourceTime::Copied(run.job.created()))),
+        }
     }
 
     async fn list_tags(&self) -> Result<BTreeSet<Tag>, TransferError> {
@@ -269,7 +300,7 @@ impl Attempt<'_> {
         &self,
         manifest: &StoredManifest,
         reference: &Reference,
-        origin: &str,
+        Provenance { origin, time: source_time }: Provenance<'_>,
     ) -> Result<bool, TransferError> {
         let of = self.of;
         if of.run.order.dry_run {
@@ -278,14 +309,15 @@ impl Attempt<'_> {
         if of.run.rule.pulls {
             let tags = if let Reference::Tag(tag) = reference { vec![tag.clone()] } else { Vec::new() };
             let (media_type, body) = (Some(manifest.media_type.clone()), manifest.bytes.clone());
-            let push = ManifestPush { reference: Reference::Digest(manifest.digest), tags, media_type, body };
+            let push =
+                ManifestPush { reference: Reference::Digest(manifest.digest), tags, media_type, body, source_time };
             if of.run.registry.push_manifest(&of.permit(&of.here), push, &of.request()).await?.is_held {
                 of.note(&format!("{reference}: the tag is held until the image passes the project's gates"));
             }
             return Ok(true);
         }
         let content = (&manifest.media_type, manifest.bytes.clone());
-        match self.client.put_manifest((&of.there, reference), content, origin).await? {
+        match self.client.put_manifest((&of.there, reference), content, origin, source_time).await? {
             RemoteChange::Done => Ok(false),
             RemoteChange::DoneAndListed => Ok(true),
             RemoteChange::CameFromThere => Err(TransferError::CameFromThere),
@@ -328,7 +360,7 @@ impl Attempt<'_> {
         (index["schemaVersion"], index["mediaType"]) = (json!(2), json!(OCI_INDEX));
         let (bytes, origin) = (bytes::Bytes::from(index.to_string()), self.origin_to_send(None)?);
         let media_type: MediaType = OCI_INDEX.parse().map_err(TransferError::lasting)?;
-        self.client.put_manifest((&self.of.there, tag), (&media_type, bytes.clone()), &origin).await?;
+        self.client.put_manifest((&self.of.there, tag), (&media_type, bytes.clone()), &origin, None).await?;
         Ok(Digest::sha256(&bytes))
     }
 }

@@ -15,7 +15,7 @@ use super::ledger::{Change, StoredTask};
 use super::origin;
 use super::run::{BLOBS_AT_ONCE, Run, locked};
 use super::together::{Locked, Work, side_by_side};
-use crate::proxy::{RemoteName, UpstreamClient};
+use crate::proxy::{RemoteName, SourceTime, UpstreamClient};
 use crate::registry::attached::{SUFFIXES, subject_of};
 
 /// Tags of one repository that are copied at the same time.
@@ -47,6 +47,15 @@ pub(super) struct Transfer<'a> {
     pub(super) project: OnceLock<protocol::record::ScopeId>,
     failures: Mutex<Vec<String>>,
     saved: Mutex<Duration>,
+}
+
+/// The details that go with each manifest of one image.
+#[derive(Clone, Copy)]
+pub(super) struct Provenance<'a> {
+    /// The registry where the change was first made.
+    pub(super) origin: &'a str,
+    /// `None` for a referrer: no rule goes by its age.
+    pub(super) time: Option<SourceTime>,
 }
 
 /// One try at one tag.
@@ -137,7 +146,7 @@ impl<'a> Transfer<'a> {
             None => {
                 let change =
                     |tag: Tag| Change { repository: repository.clone(), reference: tag.to_string(), origin: None };
-                attempt.source_tags().await?.into_iter().map(change).collect()
+                attempt.oldest_first(attempt.source_tags().await?).await?.into_iter().map(change).collect()
             }
         };
         if !changes.is_empty() && !only_deletes && !self.run.order.dry_run {
@@ -287,7 +296,9 @@ impl Attempt<'_> {
                     return Ok(());
                 }
                 let first = history.first().filter(|_| !of.run.rule.pulls).and_then(|it| origin::of_actor(&it.actor));
-                self.copy_manifest(digest, &reference, &self.origin_to_send(first.as_deref())?, depth).await?;
+                let origin = self.origin_to_send(first.as_deref())?;
+                let time = if subject_of(tag).is_some() { None } else { Box::pin(self.source_time(&digest)).await? };
+                self.copy_manifest(digest, &reference, Provenance { origin: &origin, time }, depth).await?;
                 of.note(&format!("{tag}: {} {digest}", self.verb()));
             }
             self.copy_attachments(digest, depth).await
@@ -313,28 +324,33 @@ impl Attempt<'_> {
         &self,
         digest: Digest,
         reference: &Reference,
-        origin: &str,
+        from: Provenance<'_>,
         depth: usize,
     ) -> Result<Option<StoredManifest>, TransferError> {
         self.count(depth)?;
         let manifest = Box::pin(self.source_manifest(digest)).await?;
         let (parts, mut work) = (parsed(&manifest)?, Vec::<Work<'_, Result<(), TransferError>>>::new());
         for child in parts.children() {
-            work.push(self.copy_child(child.digest, origin, depth + 1));
+            work.push(self.copy_child(child.digest, from, depth + 1));
         }
         for blob in parts.required_blobs() {
             work.push(Box::pin(async move { Box::pin(self.copy_blob(blob)).await }));
         }
         side_by_side(BLOBS_AT_ONCE, work).await?;
-        let is_listed = Box::pin(self.put_manifest(&manifest, reference, origin)).await?;
+        let is_listed = Box::pin(self.put_manifest(&manifest, reference, from)).await?;
         Ok((!is_listed).then_some(manifest))
     }
 
-    fn copy_child<'s>(&'s self, digest: Digest, origin: &'s str, depth: usize) -> Work<'s, Result<(), TransferError>> {
+    fn copy_child<'s>(
+        &'s self,
+        digest: Digest,
+        from: Provenance<'s>,
+        depth: usize,
+    ) -> Work<'s, Result<(), TransferError>> {
         Box::pin(async move {
             let (_alone, reference) = (self.lock(Locked::Content, digest).await, Reference::Digest(digest));
             if self.at_destination(&reference).await?.is_none() {
-                Box::pin(self.copy_manifest(digest, &reference, origin, depth)).await?;
+                Box::pin(self.copy_manifest(digest, &reference, from, depth)).await?;
             }
             Ok(())
         })
@@ -379,8 +395,8 @@ impl Attempt<'_> {
         let (present, origin) = (self.destination_referrers(&subject).await?, self.origin_to_send(None)?);
         for digest in referrers {
             if !present.contains(digest) {
-                let reference = Reference::Digest(*digest);
-                if let Some(unlisted) = Box::pin(self.copy_manifest(*digest, &reference, &origin, depth)).await? {
+                let (reference, from) = (Reference::Digest(*digest), Provenance { origin: &origin, time: None });
+                if let Some(unlisted) = Box::pin(self.copy_manifest(*digest, &reference, from, depth)).await? {
                     Box::pin(self.change_referrers_tag(&subject, *digest, Some(&unlisted))).await?;
                 }
                 self.of.note(&format!("{} {digest}, which refers to {subject}", self.verb()));

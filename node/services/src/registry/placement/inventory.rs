@@ -12,14 +12,18 @@ use protocol::view::Topic;
 use protocol::{Digest, Reference, RepositoryName, Tag};
 
 use super::PlacementView;
+use super::age::ManifestPushes;
 use crate::directory::{PlacementRules, ProjectEntry};
 use crate::registry::{InternalFault, Registry, ShelfError};
 use ground::workers::breathe;
 use storage::Store;
-use storage::meta::{ArtifactOrder, ArtifactView, ListingRange, MetaError, Page, TagView};
+use storage::meta::{ArtifactOrder, ArtifactView, ListingRange, MetaError, MetaStore, Page, TagView};
 
 /// Most images, and most tags, of one repository.
 const MAX_IMAGES: usize = 500_000;
+
+/// Most indexes that are listed for one image.
+const MAX_INDEXES: usize = 10_000;
 
 /// A repository with more images and tags is read on the blocking pool.
 const SMALL: u64 = 256;
@@ -173,21 +177,28 @@ async fn read_images(store: &Store, scope: ScopeId, name: &RepositoryName) -> Re
             continue;
         }
         // The time in the image's row is that of the first record that reached this site, and differs between sites.
-        let pushed = match tags.iter().map(|tag| tag.pushed).max() {
-            Some(tagged) => tagged,
-            None => {
-                let heads = meta.heads(&Topic::manifest(scope, name, &view.digest)).await?;
-                heads.first().map_or(view.pushed, |head| head.record.time().moment())
-            }
-        };
+        let pushes = ManifestPushes::read(meta, &Topic::manifest(scope, name, &view.digest)).await?;
+        let pushed = tags.iter().map(|tag| tag.pushed).max().or_else(|| pushes.pushed()).unwrap_or(view.pushed);
         found.images.push(PlacedImage {
             digest: view.digest,
             tags: tags.iter().map(|tag| tag.name.to_string()).collect(),
             labels: Vec::new(),
             types: [&view.media_type].into_iter().chain(&view.artifact_type).map(ToString::to_string).collect(),
             pushed,
+            first_pushed: pushes.first_pushed(pushed),
+            indexes: indexes_of(meta, name, view.digest).await?,
         });
         found.views.push(view);
     }
     Ok(found)
+}
+
+/// The indexes that name a manifest, directly or through others, by digest.
+async fn indexes_of(meta: &dyn MetaStore, name: &RepositoryName, digest: Digest) -> Result<Vec<Digest>, MetaError> {
+    let (mut found, mut open) = (BTreeSet::new(), vec![digest]);
+    while let Some(child) = open.pop().filter(|_| found.len() < MAX_INDEXES) {
+        let parents = meta.parents_of(name, &child, MAX_INDEXES - found.len()).await?;
+        open.extend(parents.into_iter().filter(|parent| found.insert(*parent)));
+    }
+    Ok(Vec::from_iter(found))
 }

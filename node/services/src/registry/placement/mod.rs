@@ -1,6 +1,7 @@
 //! Replication policies at this node: the inputs of [`protocol::placement`], and the answers that explain its result.
 //! The policies themselves are a governed kind.
 
+mod age;
 mod fallbacks;
 mod history;
 mod inventory;

@@ -116,7 +116,7 @@ impl Registry {
             },
         };
         let policy = match &request.policy {
-            Some(change) => self.try_item::<PolicyKind>(permit, scope, request.id, change)?,
+            Some(change) => self.try_item::<PolicyKind>(permit, scope, request.id, &change.clone().into())?,
             None => self.directory.read(|book| PlacementPolicy::get(book, scope, request.id?)).ok_or_else(absent)?,
         };
         Ok(Some((scope, policy)))

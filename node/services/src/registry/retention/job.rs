@@ -1,5 +1,6 @@
 //! The job `retention`: one run of a project's rules. Deletes are records, so one site does it for the whole mesh.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use protocol::{ProjectName, RepositoryName};
@@ -92,6 +93,7 @@ impl JobKind for RetentionJob {
         let mut survey = RetentionSurvey::new(registry, project, job.created());
         let mut report = RunReport::new(job.info().number, self.dry_run);
         let outcome = Box::pin(self.run_all(registry, job, &mut survey, &mut report)).await;
+        survey.finish(self.dry_run);
         let RetentionTotals { images, deleted_images, deleted_tags, warnings } = &survey.totals;
         warnings.iter().for_each(|warning| job.log(warning));
         let verb = if self.dry_run { "would delete" } else { "deleted" };
@@ -157,6 +159,8 @@ async fn delete(
     verdicts: &mut [RetentionVerdict],
 ) -> Result<(), RetentionError> {
     let mut doomed: Vec<&mut RetentionVerdict> = verdicts.iter_mut().filter(|verdict| !verdict.kept).collect();
+    // The store spares a child for as long as an index names it, so indexes go first.
+    doomed.sort_by_cached_key(|verdict| Reverse(survey.index_counts.get(&verdict.digest).copied()));
     let mut outcome = Ok(());
     while !doomed.is_empty() && outcome.is_ok() && !job.should_stop() {
         if registry.is_read_only() {
@@ -187,6 +191,7 @@ async fn delete(
                 for verdict in batch.into_iter().filter(|verdict| !deleted.contains(&verdict.digest)) {
                     (verdict.kept, verdict.reason) =
                         (true, "changed or used during the run, or in conflict".to_owned());
+                    survey.count_guarded(verdict.reason.clone(), 1);
                 }
             }
             Err(error) => {

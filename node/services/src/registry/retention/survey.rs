@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ground::workers::breathe;
+use protocol::media_type::{DOCKER_LIST, OCI_INDEX};
 use protocol::placement::PlacedImage;
 use protocol::record::RecordKind;
-use protocol::record::governed::Label;
+use protocol::record::governed::{Label, PlacementPolicy};
 use protocol::retention::{KeptBecause, LastPulls, RetentionRules};
 use protocol::{Digest, RepositoryName, Timestamp};
 use storage::meta::{ListingRange, RepositoryOrder, TagVersion};
@@ -17,9 +18,10 @@ use super::site_pulls::SitePulls;
 use super::{RetentionError, permitted, rules_of};
 use crate::directory::{DirectorySnapshot, ProjectEntry, StoredItem as _};
 use crate::policy::{ProjectPermit, Resource, Verb};
+use crate::registry::bringing::MANUAL;
 use crate::registry::governed::show_date;
 use crate::registry::placement::PlacementView;
-use crate::registry::{InternalFault, Registry};
+use crate::registry::{InternalFault, Registry, ShelfError};
 
 /// After this time a run asks the sites for their pulls again.
 const PULLS_STALE: Duration = Duration::from_secs(60);
@@ -30,8 +32,8 @@ const MAX_PARENTS: usize = 10_000;
 /// The most conflicts that a dry run looks at.
 const MAX_CONFLICTS: usize = 10_000;
 
-/// The most sites that a warning names.
-const NAMED_SITES: usize = 10;
+/// The most sites or tags that a warning names.
+const NAMED: usize = 10;
 
 /// Which images a dry run lists.
 #[derive(Clone, Copy, Debug)]
@@ -58,12 +60,27 @@ pub(super) struct RetentionSurvey {
     asked: Option<Duration>,
     /// In a dry run, the images that tags in conflict name.
     disputed: BTreeMap<RepositoryName, BTreeSet<Digest>>,
+    /// For each guard, the number of images that only it keeps.
+    guarded: BTreeMap<String, u64>,
+    /// The tags of doomed images that look like versions and do not count as one, each with its repository.
+    overlooked: Vec<String>,
+    /// For each child of an index in the repository that was judged last, the number of its indexes.
+    pub(super) index_counts: BTreeMap<Digest, usize>,
+}
+
+/// The outcome for one repository.
+#[derive(Default)]
+struct RepositoryVerdicts {
+    verdicts: Vec<RetentionVerdict>,
+    /// As in [`RetentionSurvey`].
+    guarded: BTreeMap<String, u64>,
+    overlooked: Vec<String>,
 }
 
 fn listed(sites: &[String]) -> String {
     let mut names: Vec<_> = sites.iter().map(String::as_str).collect();
     names.sort_unstable();
-    let rest = names.split_off(names.len().min(NAMED_SITES)).len();
+    let rest = names.split_off(names.len().min(NAMED)).len();
     if rest == 0 { names.join(", ") } else { format!("{} and {rest} more", names.join(", ")) }
 }
 
@@ -71,10 +88,16 @@ fn words(why: KeptBecause<'_>) -> String {
     match why {
         KeptBecause::Rule(rule) => format!("rule {}", rule.name),
         KeptBecause::UnclearRule(rule) => format!("the rule {} is in conflict or needs a newer version", rule.name),
-        KeptBecause::Pulled(at) => format!("pulled in the last 30 days ({})", show_date(at)),
+        KeptBecause::Pulled(_) => "pulled in the last 30 days".to_owned(),
+        KeptBecause::Copied => "copied here in the last 7 days".to_owned(),
         KeptBecause::Attachment => "signature or attachment of an image that is not here".to_owned(),
         KeptBecause::PushedMeanwhile => "pushed after the run began".to_owned(),
     }
+}
+
+/// Harbor's preheating has no effect on retention. Here it has while it brings images to sites by itself.
+fn is_idle_preheat(policy: &PlacementPolicy) -> bool {
+    policy.preheat && !policy.unreadable && (policy.disabled || policy.schedule == MANUAL)
 }
 
 /// Names an enabled rule that asks for a label which does not exist. It would keep nothing.
@@ -91,9 +114,20 @@ impl RetentionSurvey {
     pub(super) fn new(registry: &Registry, project: Arc<ProjectEntry>, began: Timestamp) -> Self {
         let fingerprint = registry.retention_fingerprint(&project);
         let rules = Arc::new(RetentionRules::new(registry.directory.read(|book| rules_of(book, &project))));
-        let (registry, totals, pulls) = (registry.clone(), RetentionTotals::default(), SitePulls::default());
-        let disputed = BTreeMap::new();
-        let mut survey = Self { registry, project, began, totals, rules, fingerprint, pulls, asked: None, disputed };
+        let mut survey = Self {
+            registry: registry.clone(),
+            project,
+            began,
+            totals: RetentionTotals::default(),
+            rules,
+            fingerprint,
+            pulls: SitePulls::default(),
+            asked: None,
+            disputed: BTreeMap::new(),
+            guarded: BTreeMap::new(),
+            overlooked: Vec::new(),
+            index_counts: BTreeMap::new(),
+        };
         if survey.rules.is_empty() {
             survey.warn("the project has no enabled retention rule, so nothing is deleted".to_owned());
         } else if survey.project.proxied.is_some() {
@@ -103,8 +137,31 @@ impl RetentionSurvey {
     }
 
     pub(super) fn warn(&mut self, warning: String) {
-        if !self.totals.warnings.contains(&warning) && self.totals.warnings.len() < NAMED_SITES {
+        if !self.totals.warnings.contains(&warning) && self.totals.warnings.len() < NAMED {
             self.totals.warnings.push(warning);
+        }
+    }
+
+    /// Counts images that no rule keeps, and that a guard does.
+    pub(super) fn count_guarded(&mut self, guard: String, images: u64) {
+        *self.guarded.entry(guard).or_default() += images;
+    }
+
+    /// Adds the warnings about the run as a whole.
+    pub(super) fn finish(&mut self, dry_run: bool) {
+        if self.totals.deleted_images == 0 && !self.guarded.is_empty() {
+            let guards: Vec<_> = self.guarded.iter().map(|(guard, images)| format!("{guard}: {images}")).collect();
+            self.warn(format!(
+                "nothing is deleted, because guards protect the images that no rule keeps ({})",
+                listed(&guards)
+            ));
+        }
+        if dry_run && !self.overlooked.is_empty() {
+            let tags = listed(&self.overlooked);
+            self.warn(format!(
+                "these tags look like versions but do not count as one, so they would be deleted: {tags}. To keep \
+                 them, add a rule with a pattern of tags"
+            ));
         }
     }
 
@@ -171,11 +228,28 @@ impl RetentionSurvey {
         Ok(())
     }
 
+    /// The images of a repository. Records lack the artifact type, so manifests are fetched if a rule counts by it.
+    async fn images(&self, view: &PlacementView, name: &RepositoryName) -> Result<Vec<PlacedImage>, ShelfError> {
+        let found = self.registry.inventory(view.rules(), name).await?;
+        let untyped = found
+            .views
+            .iter()
+            .filter(|it| it.artifact_type.is_none() && ![OCI_INDEX, DOCKER_LIST].contains(&it.media_type.as_str()));
+        let untyped: Vec<Digest> = untyped.map(|it| it.digest).collect();
+        if untyped.is_empty() || !self.rules.count_in(name.path()) {
+            return Ok(found.images);
+        }
+        self.registry.fetch_for_page(name, &untyped).await?;
+        Ok(self.registry.inventory(view.rules(), name).await?.images)
+    }
+
     /// The verdicts on the images of a repository, newest first.
     pub(super) async fn judge(&mut self, name: &RepositoryName) -> Result<Vec<RetentionVerdict>, RetentionError> {
         self.refresh_pulls().await?;
         let view = self.registry.placement_view().await;
-        let images = Box::pin(self.registry.inventory(view.rules(), name)).await?.images;
+        let images = Box::pin(self.images(&view, name)).await?;
+        let children = images.iter().filter(|image| !image.indexes.is_empty());
+        self.index_counts = children.map(|image| (image.digest, image.indexes.len())).collect();
         let missing = self.registry.directory.read(|book| missing_label(book, &self.project));
         if let Some(why) = &missing {
             self.warn(format!(
@@ -199,7 +273,12 @@ impl RetentionSurvey {
             doubt,
         };
         let judged = self.registry.scope.drive("judge the images of a repository", move || judging.judge(images));
-        Ok(judged.await.map_err(InternalFault::from)??)
+        let RepositoryVerdicts { verdicts, guarded, overlooked } = judged.await.map_err(InternalFault::from)??;
+        for (guard, images) in guarded {
+            self.count_guarded(guard, images);
+        }
+        self.overlooked.extend(overlooked);
+        Ok(verdicts)
     }
 
     /// Adds verdicts to the totals.
@@ -241,14 +320,15 @@ impl RepositoryJudging {
         Ok(())
     }
 
-    /// For each image, a replication policy that wants it at some site. Pausing a policy does not release its images.
+    /// For each image, a replication policy that wants it at some site. Pausing a policy does not release its images,
+    /// unless it is a preheat policy.
     fn wanting_policies(&self, images: &[PlacedImage]) -> Vec<Option<&str>> {
         let mut wanting = vec![None; images.len()];
         let rules = self.view.rules().of_project(&self.project).into_iter();
         let is_about = |rule: &&protocol::placement::PlacementRule| {
             rule.covers_project(self.project.name.as_str()) && rule.covers_repository(self.name.path())
         };
-        for rule in rules.filter(is_about) {
+        for rule in rules.filter(is_about).filter(|rule| !is_idle_preheat(rule.policy())) {
             let policy = rule.policy();
             let has_site = self.view.sites_for(&self.project).any(|site| rule.selects_site(site));
             let last_of_repository = self.pulls.values().max().copied();
@@ -262,40 +342,68 @@ impl RepositoryJudging {
         wanting
     }
 
-    async fn judge(mut self, mut images: Vec<PlacedImage>) -> Result<Vec<RetentionVerdict>, InternalFault> {
-        self.count_pulls_for_indexes().await?;
-        images.sort_unstable_by_key(|image| std::cmp::Reverse((image.pushed, image.digest)));
+    /// For each image, the rule or guard that keeps it, apart from its indexes. Counts the guards.
+    async fn reasons(&self, images: &[PlacedImage], guarded: &mut BTreeMap<String, u64>) -> Vec<Option<String>> {
         let (registry, name) = (&self.registry, &self.name);
-        let by_rules = self.rules.judge(name.path(), &images, &self.pulls, self.began);
-        let (wanting, immutable) = (self.wanting_policies(&images), registry.immutable_tags(name));
-        let mut verdicts = Vec::with_capacity(images.len());
-        for ((image, by_rule), policy) in images.into_iter().zip(by_rules).zip(wanting) {
+        let by_rules = self.rules.judge(name.path(), images, &self.pulls, self.began);
+        let (wanting, immutable) = (self.wanting_policies(images), registry.immutable_tags(name));
+        let mut reasons = Vec::with_capacity(images.len());
+        for ((image, by_rule), policy) in images.iter().zip(by_rules).zip(wanting) {
             let frozen = || image.tags.iter().find_map(|tag| immutable.rule_for(name, tag));
             let may_be_a_part = image.tags.is_empty() && !registry.store.is_past_lease(image.pushed, self.began);
-            let mut reason = by_rule
+            let reason = by_rule
                 .map(words)
                 .or_else(|| frozen().map(|rule| format!("immutable by the rule {rule}")))
                 .or_else(|| self.disputed.contains(&image.digest).then(|| "a tag in conflict names it".to_owned()))
                 .or_else(|| policy.map(|policy| format!("wanted by the replication policy {policy}")))
                 .or_else(|| registry.is_awaited(name, &image.digest).then(|| "a held tag waits for it".to_owned()))
                 .or_else(|| may_be_a_part.then(|| "just pushed without a tag: an index may follow".to_owned()));
-            if reason.is_none() {
-                let index = registry.store.meta().named_by(name, &image.digest).await?;
-                reason = index.map(|index| format!("part of the index {index}")).or_else(|| self.doubt.clone());
+            if let Some(guard) = &reason
+                && !matches!(by_rule, Some(KeptBecause::Rule(_) | KeptBecause::Attachment))
+            {
+                *guarded.entry(guard.clone()).or_default() += 1;
             }
-            if verdicts.len() % 1024 == 0 {
+            reasons.push(match (reason, by_rule) {
+                (Some(reason), Some(KeptBecause::Pulled(at))) => Some(format!("{reason} ({})", show_date(at))),
+                (reason, _) => reason,
+            });
+            if reasons.len().is_multiple_of(1024) {
                 breathe().await;
             }
-            verdicts.push(RetentionVerdict {
-                repository: name.path().to_owned(),
+        }
+        reasons
+    }
+
+    async fn judge(mut self, mut images: Vec<PlacedImage>) -> Result<RepositoryVerdicts, InternalFault> {
+        self.count_pulls_for_indexes().await?;
+        images.sort_unstable_by(|a, b| b.cmp_age(a));
+        let (mut found, path) = (RepositoryVerdicts::default(), self.name.path());
+        let reasons = self.reasons(&images, &mut found.guarded).await;
+        let stays: BTreeMap<Digest, bool> =
+            images.iter().zip(&reasons).map(|(it, why)| (it.digest, why.is_some())).collect();
+        for (image, reason) in images.into_iter().zip(reasons) {
+            // An index that is no image, such as a list of referrers, is not judged and stays.
+            let unjudged = image.indexes.first().filter(|_| !image.indexes.iter().any(|it| stays.contains_key(it)));
+            let index = image.indexes.iter().find(|index| stays.get(*index) == Some(&true)).or(unjudged);
+            let reason = reason
+                .or_else(|| index.map(|index| format!("part of the index {index}")))
+                .or_else(|| self.doubt.clone());
+            let (kept, mut reason) = (reason.is_some(), reason.unwrap_or_else(|| "no rule keeps it".to_owned()));
+            if !kept && let Some(tag) = self.rules.overlooked_tag(path, &image.tags) {
+                reason = format!("{reason}: {tag} does not count as a version");
+                found.overlooked.push(format!("{path}:{tag}"));
+            }
+            let (repository, pushed) = (path.to_owned(), wire::time(image.first_pushed));
+            found.verdicts.push(RetentionVerdict {
+                repository,
                 digest: image.digest,
                 tags: image.tags,
-                pushed: wire::time(image.pushed),
-                kept: reason.is_some(),
-                reason: reason.unwrap_or_else(|| "no rule keeps it".to_owned()),
+                pushed,
+                kept,
+                reason,
             });
         }
-        Ok(verdicts)
+        Ok(found)
     }
 }
 
@@ -329,6 +437,7 @@ impl Registry {
                 }
             }
         }
+        survey.finish(true);
         Ok(RetentionPreview { totals: survey.totals, ..preview })
     }
 }

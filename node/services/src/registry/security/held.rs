@@ -210,6 +210,7 @@ impl Registry {
             // The tag's history names who pushed.
             let act = Act { actor: held.pusher.as_str().into(), ..act.clone() };
             let publish = PublishManifest::of(repository, digest, &parsed, stored.bytes, self.store.due(), act);
+            let publish = PublishManifest { source_pushed: self.source_pushed(repository, &digest).await?, ..publish };
             // The push has checked the parts and the quota.
             self.publish(PublishManifest { project: Some(scope), tags: vec![tag.clone()], sparse: true, ..publish })
                 .await?;

@@ -69,7 +69,8 @@ pub(super) fn artifact(
     scans: ArtifactScans,
     report_type: &str,
 ) -> Artifact {
-    let registry::Artifact { view, repository, tags, immutable, described, accessories, labels } = artifact;
+    let registry::Artifact { view, repository, tags, immutable, described, accessories, labels, source_pushed } =
+        artifact;
     let name = repository.name.to_string();
     let additions = match (described.is_image(), described.is_chart()) {
         (true, _) => vec!["build_history", "vulnerabilities"],
@@ -109,6 +110,7 @@ pub(super) fn artifact(
         digest: view.digest.to_string(),
         size: number(view.total),
         push_time: time(view.pushed),
+        source_push_time: source_pushed.map(time),
         pull_time: perhaps(view.pulled),
         extra_attrs: (!described.extra.is_empty()).then(|| described.extra.into_iter().collect()),
         annotations: (!described.annotations.is_empty()).then_some(described.annotations),

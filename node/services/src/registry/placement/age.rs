@@ -1,0 +1,149 @@
+//! The age of an image, and the time that a copy of it gets. No state.
+//!
+//! The record of a copied manifest holds the time from its source. An ordinary push writes a record without one, and so
+//! makes the image new. Senders are not trusted: no time lies in the future, and none makes an existing image older.
+
+use std::time::Duration;
+
+use protocol::identity::NodeKey;
+use protocol::record::value::ManifestValue;
+use protocol::record::{StoredRecord, ValueLayout as _};
+use protocol::view::Topic;
+use protocol::{Digest, Manifest, Reference, RepositoryName, Timestamp};
+use serde::Deserialize;
+use storage::meta::{MetaError, MetaStore};
+
+use crate::proxy::SourceTime;
+use crate::registry::describe::MAX_CONFIG;
+use crate::registry::{InternalFault, Registry};
+
+/// The start of 2010. Reproducible builds state earlier times, which say nothing about an image's age.
+const EARLIEST: Timestamp = Timestamp(1_262_304_000_000);
+
+/// The children of an index that are searched for a time of creation.
+const CHILDREN_READ: usize = 8;
+
+/// The age of a record at which it can no longer belong to a push that is under way.
+const UNDER_WAY: Duration = Duration::from_secs(300);
+
+const CREATED: &str = "org.opencontainers.image.created";
+
+#[derive(Deserialize)]
+struct StatedCreation {
+    created: wire::Time,
+}
+
+/// The live records of a manifest, each with the time that came with it.
+pub(super) struct ManifestPushes(Vec<(StoredRecord, Option<Timestamp>)>);
+
+impl ManifestPushes {
+    pub(super) async fn read(meta: &dyn MetaStore, manifest: &Topic) -> Result<Self, MetaError> {
+        let push = |head: StoredRecord| {
+            let (value, _) = ManifestValue::decode(head.value.as_deref()?).ok()?;
+            (!value.withdrawn).then_some((head, value.source_pushed))
+        };
+        Ok(Self(meta.heads(manifest).await?.into_iter().filter_map(push).collect()))
+    }
+
+    /// The time of the latest push.
+    pub(super) fn pushed(&self) -> Option<Timestamp> {
+        self.0.first().map(|(head, _)| head.record.time().moment())
+    }
+
+    /// The time from the source, if all pushes were copies.
+    fn source_pushed(&self) -> Option<Timestamp> {
+        self.0.iter().map(|(_, at)| *at).reduce(|one, other| Some(one?.max(other?)))?
+    }
+
+    /// The time that gives the age of an image that was last pushed or tagged at `pushed`.
+    pub(super) fn first_pushed(&self, pushed: Timestamp) -> Timestamp {
+        self.source_pushed().map_or(pushed, |at| at.min(pushed))
+    }
+}
+
+fn plausible(time: wire::Time) -> Option<Timestamp> {
+    time.timestamp().filter(|at| *at >= EARLIEST)
+}
+
+impl Registry {
+    async fn pushes_of(&self, name: &RepositoryName, digest: &Digest) -> Result<ManifestPushes, InternalFault> {
+        let scope = self.directory.read(|book| book.project(&name.project()).map(|it| it.scope));
+        let Some(scope) = scope else { return Ok(ManifestPushes(Vec::new())) };
+        Ok(ManifestPushes::read(self.store.meta(), &Topic::manifest(scope, name, digest)).await?)
+    }
+
+    /// The time that came with a copied manifest.
+    pub(in crate::registry) async fn source_pushed(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<Timestamp>, InternalFault> {
+        Ok(self.pushes_of(name, digest).await?.source_pushed())
+    }
+
+    /// The time that came with a copy which `site` is storing now. An earlier copy must not age a new push.
+    pub(in crate::registry) async fn source_pushed_at(
+        &self,
+        site: NodeKey,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<Timestamp>, InternalFault> {
+        let (pushes, now) = (self.pushes_of(name, digest).await?, self.now());
+        let is_under_way =
+            |head: &StoredRecord| head.record.author() == site && now.since(head.record.time().moment()) < UNDER_WAY;
+        Ok(pushes.source_pushed().filter(|_| pushes.0.iter().any(|(head, _)| is_under_way(head))))
+    }
+
+    /// The time that gives the age of a manifest; `None` if the repository does not have it.
+    pub(in crate::registry) async fn first_pushed(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<Timestamp>, InternalFault> {
+        let pushes = self.pushes_of(name, digest).await?;
+        let tags = self.store.meta().tags_of(name, digest, usize::MAX).await?;
+        let pushed = tags.iter().map(|tag| tag.pushed).max().or_else(|| pushes.pushed());
+        Ok(pushed.map(|pushed| pushes.first_pushed(pushed)))
+    }
+
+    /// The time for the record of a copy, whose blobs and children are in the repository already.
+    pub(in crate::registry) async fn time_of_copy(
+        &self,
+        (name, digest): (&RepositoryName, &Digest),
+        manifest: &Manifest,
+        source: SourceTime,
+    ) -> Result<Timestamp, InternalFault> {
+        let claimed = match source {
+            SourceTime::Pushed(at) if at >= EARLIEST => at,
+            SourceTime::Pushed(_) => self.now(),
+            SourceTime::Copied(began) => self.created(name, manifest).await?.unwrap_or(began),
+        };
+        let known = self.first_pushed(name, digest).await?;
+        Ok(claimed.max(known.unwrap_or_default()).min(self.now()))
+    }
+
+    /// The time at which an image says that it was built. An index has that of its first child with such a time.
+    async fn created(&self, name: &RepositoryName, manifest: &Manifest) -> Result<Option<Timestamp>, InternalFault> {
+        let own = self.stated_creation(name, manifest).await;
+        for child in manifest.children().iter().take(CHILDREN_READ) {
+            let stored = self.store.meta().manifest(name, &Reference::Digest(child.digest)).await?;
+            if let Some(child) = stored.and_then(|it| Manifest::parse(&it.bytes, Some(&it.media_type)).ok())
+                && let Some(created) = self.stated_creation(name, &child).await
+            {
+                return Ok(own.max(Some(created)));
+            }
+        }
+        Ok(own)
+    }
+
+    /// The later of the times in a manifest's annotation and in its configuration.
+    async fn stated_creation(&self, name: &RepositoryName, manifest: &Manifest) -> Option<Timestamp> {
+        let annotated = manifest.annotations().get(CREATED);
+        let annotated =
+            annotated.and_then(|text| serde_json::from_value(text.as_str().into()).ok()).and_then(plausible);
+        let Some(config) = manifest.config().filter(|config| config.size <= MAX_CONFIG) else { return annotated };
+        let bytes = self.config(name, &config.digest).await.ok().flatten();
+        let config = bytes.and_then(|bytes| serde_json::from_slice::<StatedCreation>(&bytes).ok());
+        annotated.max(config.and_then(|config| plausible(config.created)))
+    }
+}
