@@ -1,5 +1,5 @@
 //! Notices a pull of an image that is not whole here: a client fetches its manifest, and then one of its blobs. A tool that
-//! only reads manifests starts no download.
+//! only reads manifests starts no download, nor does an account whose pulls are ignored.
 //!
 //! State: [`PullWatches`], in memory.
 
@@ -60,7 +60,7 @@ impl Registry {
         digest: Digest,
     ) -> Option<impl Future<Output = ()> + 'a> {
         let (settled, name) = (&self.outage.settled, permit.repository());
-        let for_all = settled.miss((name, digest))?;
+        let for_all = settled.miss((name, digest)).filter(|_| !permit.ignores_pulls())?;
         let for_client = settled.miss((self.outage.watches.client(permit), digest))?;
         Some(Box::pin(async move {
             if let Err(error) = self.begin_watch(permit, name, digest, for_all).await {
