@@ -51,3 +51,20 @@ test('rules are written, tried and run, and a release is made immutable', async 
   await open(page, office, '/images/builds/app@v1');
   await expect(main.getByRole('row', { name: 'v1' })).toContainText('Immutable');
 });
+
+test('the pulls of a robot and of a user are ignored on request', async ({ page, sample: { office } }) => {
+  const [main, dialog] = [page.getByRole('main'), page.getByRole('dialog')];
+  await office.api('POST', '/projects', { project_name: 'watched' });
+  await open(page, office, '/projects/watched?tab=robots');
+  await main.getByRole('button', { name: 'New robot' }).first().click();
+  await dialog.getByLabel('Name').fill('updater');
+  await dialog.getByLabel('Ignore pulls').check();
+  await dialog.getByRole('button', { name: 'Create' }).click();
+  await expect(main.getByText('Pulls do not count as use')).toBeAttached();
+
+  await open(page, office, '/users/1');
+  await main.getByRole('button', { name: 'Ignore pulls' }).click();
+  await dialog.getByRole('button', { name: 'Ignore pulls' }).click();
+  await main.getByRole('button', { name: 'Count pulls' }).click();
+  await expect(main.getByRole('button', { name: 'Ignore pulls' })).toBeVisible();
+});

@@ -28,6 +28,7 @@
     <span class="muted">{t.noRights}</span>
   {/each}
   {#if places.length > MOST_PLACES}<div class="muted small">{t.morePlaces(places.length - MOST_PLACES)}</div>{/if}
+  {#if robot.ignore_pulls}<div class="muted small">{a.pulls.ignored}</div>{/if}
 </td>
 <td>
   {#if robot.disable}<Status tone="neutral">{a.disabled}</Status>

@@ -42,6 +42,7 @@
     owner,
     description: robot?.description ?? '',
     disable: robot?.disable ?? false,
+    ignorePulls: robot?.ignore_pulls ?? false,
     days: ends ? UNCHANGED : NEVER,
     held: before[0]?.held ?? [],
     places: before.some(({ namespace }) => namespace === SYSTEM)
@@ -51,12 +52,13 @@
 
   async function save() {
     const { name, owner = SYSTEM, description, disable, days, held, places } = draft;
+    const ignore_pulls = draft.ignorePulls === (robot?.ignore_pulls ?? false) ? undefined : draft.ignorePulls;
     const permissions = permissionsOf(owner === SYSTEM ? places : [{ namespace: owner, held }]);
     const isSame = robot && JSON.stringify(permissions) === JSON.stringify(permissionsOf(placesOf(robot)));
     if (!permissions.length && !isSame) throw new Error(t.needsRights);
     if (!robot) {
       const level = owner === SYSTEM ? 'system' : 'project';
-      const wanted = { name: name.trim(), description, level, duration: days, permissions };
+      const wanted = { name: name.trim(), description, level, duration: days, permissions, ignore_pulls };
       return oncreated(await body(api.POST('/robots', { body: wanted })));
     }
     // The node counts a robot's days from its creation.
@@ -67,6 +69,7 @@
       disable: disable === robot.disable ? undefined : disable,
       duration: days > 0 ? age + days : days === NEVER && ends ? NEVER : undefined,
       permissions: isSame ? undefined : permissions,
+      ignore_pulls,
     };
     await api.PUT('/robots/{robot_id}', { params: { path: { robot_id: String(robot.id) } }, body: change });
     notify(a.saved);
@@ -107,5 +110,6 @@
     ]}
   />
   <Field label={a.description} bind:value={draft.description} />
+  <Check label={a.pulls.ignore} hint={a.pulls.hint} bind:checked={draft.ignorePulls} />
   {#if robot}<Check label={a.disabled} hint={t.disabledHint} bind:checked={draft.disable} />{/if}
 </FormDialog>

@@ -45,6 +45,18 @@
       },
     });
   }
+
+  function togglePulls() {
+    const options = about(user);
+    const set = (ignore_pulls: boolean) => api.PUT('/users/{user_id}', { ...options, body: { ignore_pulls } });
+    if (user.ignore_pulls) return attempt(() => set(false), access.saved);
+    confirm({
+      title: access.pulls.askIgnore(user.username),
+      text: access.pulls.hint,
+      submit: access.pulls.ignore,
+      action: () => set(true).then(() => notify(access.saved)),
+    });
+  }
 </script>
 
 <Card title={t.access}>
@@ -65,6 +77,13 @@
     <dd class="row spread">
       {signsInAt(user)}
       <button class="small" onclick={() => (isChoosing = true)}>{t.chooseSites}</button>
+    </dd>
+    <dt>{access.pulls.title}</dt>
+    <dd class="row spread">
+      {user.ignore_pulls ? access.pulls.notCounted : access.pulls.counted}
+      <button class="small" onclick={togglePulls}>
+        {user.ignore_pulls ? access.pulls.count : access.pulls.ignore}
+      </button>
     </dd>
     <dt>{access.source}</dt>
     <dd class="row spread">

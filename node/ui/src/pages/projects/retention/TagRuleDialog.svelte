@@ -28,7 +28,7 @@
     disabled: old?.disabled ?? false,
     limit: old ? oldLimit : 'newest',
     count: old?.newest || old?.last_pulled || 10,
-    period: (oldPeriod && old?.[oldPeriod]) ?? '90d',
+    period: (oldPeriod && old?.[oldPeriod]?.replace(/m$/, 'min')) ?? '90d',
   });
 
   // A space within braces does not end a pattern.
