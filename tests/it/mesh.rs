@@ -20,6 +20,7 @@ mod privacy;
 pub(crate) mod prune;
 mod rebuild;
 mod retention;
+mod retention_rules;
 mod rollback;
 mod sites;
 mod stolen;

@@ -16,12 +16,12 @@ pub(super) fn ask(node: &TestNode, line: &str) -> Value {
     said(node, &line.split(' ').collect::<Vec<_>>())
 }
 
-fn retention(node: &TestNode, line: &str) -> Value {
+pub(super) fn retention(node: &TestNode, line: &str) -> Value {
     ask(node, &format!("project retention library {line}"))
 }
 
 /// Runs retention, and returns the totals. A run with warnings exits with 7.
-fn run(node: &TestNode) -> Value {
+pub(super) fn run(node: &TestNode) -> Value {
     let outcome = node.cli(&["project", "retention", "library", "run", "--yes", "--output", "json"]);
     let run: Value = serde_json::from_str(&outcome.stdout()).unwrap_or_else(|_| panic!("{outcome:?}"));
     assert_eq!(outcome.succeeded(), run["totals"]["warnings"] == json!([]), "{outcome:?}");
@@ -29,7 +29,7 @@ fn run(node: &TestNode) -> Value {
 }
 
 /// Why the dry run keeps or deletes a tag, or a digest.
-fn reason(preview: &Value, name: &str) -> String {
+pub(super) fn reason(preview: &Value, name: &str) -> String {
     let is_it = |it: &&Value| it["digest"] == name || it["tags"].as_array().unwrap().contains(&json!(name));
     let found = preview["verdicts"].as_array().unwrap().iter().find(is_it);
     found.unwrap_or_else(|| panic!("{name}: {preview}"))["reason"].as_str().unwrap().to_owned()

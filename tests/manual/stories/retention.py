@@ -22,6 +22,8 @@ def retention(world: World) -> None:
     first.type("retention_schedule=daily")
     first.type("shop runs").has("success")
 
+    first.type("robot create updater")
+
     ship = nodes.join(first, world.machine("ship"), "--label tier=ship")
     first.eventually("portolan mesh status -o json | grep '\"level\": *2'")
     ship.run("systemctl stop portolan")
