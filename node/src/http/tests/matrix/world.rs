@@ -280,6 +280,7 @@ impl World {
         ];
         for (robot, project, permissions) in robots {
             let new = NewRobotEntry {
+                ignore_pulls: false,
                 name: robot.into(),
                 project: project.map(name),
                 permissions,
