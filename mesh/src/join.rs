@@ -209,6 +209,12 @@ pub struct Reply {
 }
 
 impl Reply {
+    /// The level that the newcomer reads.
+    #[must_use]
+    pub const fn reads(&self) -> FormatLevel {
+        self.reads
+    }
+
     /// Checks that the newcomer reads the level that the mesh requires.
     ///
     /// # Errors

@@ -48,7 +48,11 @@ impl MeshTrust {
             }
             RecordKind::SUSPENSION => is_heard || self.named_records.contains(&record.id()),
             RecordKind::FAREWELL => self.named_records.contains(&record.id()),
-            RecordKind::LEVEL => matches!(read(), Some(Value::Level(new)) if self.statements.get(&author) < Some(&new)),
+            RecordKind::LEVEL => match read() {
+                Some(Value::Level(new)) if new.newcomer(record).is_some() => self.may_admit(&author),
+                Some(Value::Level(new)) => self.statements.get(&author) < Some(&new),
+                _ => false,
+            },
             // A verdict looks back at all lists, so those that precede it cost one evaluation together.
             RecordKind::ENDORSEMENT => {
                 is_heard && matches!(read(), Some(Value::Endorsement(list)) if self.is_compromised(&list.node))
@@ -73,8 +77,12 @@ impl MeshTrust {
     fn apply(&mut self, record: &Record, value: &[u8]) -> Option<()> {
         let (value, _) = Value::decode(record.body()?.kind, value).ok().filter(|(_, unknown)| unknown.is_empty())?;
         if let Value::Level(statement) = value {
-            let latest = self.statements.entry(record.author()).or_insert(statement);
-            *latest = statement.max(*latest);
+            if let Some(node) = statement.newcomer(record) {
+                self.join_levels.insert((node, record.author(), statement.reads));
+            } else {
+                let latest = self.statements.entry(record.author()).or_insert(statement);
+                *latest = statement.max(*latest);
+            }
             return Some(());
         }
         if let Value::Receipt(receipt) = &value {

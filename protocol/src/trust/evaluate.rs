@@ -42,6 +42,7 @@ struct Acts {
     endorsements: Vec<Act>,
     farewells: BTreeMap<RecordId, Act>,
     statements: BTreeMap<NodeKey, LevelStatement>,
+    join_levels: BTreeSet<(NodeKey, NodeKey, FormatLevel)>,
     pins: Vec<Act>,
     receipts: Vec<Act>,
     /// Suspensions that the root's word follows, however far back.
@@ -89,6 +90,8 @@ impl MeshTrust {
         acts.suspensions.retain(|act| issuers.contains(&act.record.author()) || acts.lifted.contains(&act.record.id()));
         let (named_nodes, named_authors, named_records) = acts.named();
         let (statements, pinned) = (std::mem::take(&mut acts.statements), FormatLevel::FIRST);
+        let mut join_levels = std::mem::take(&mut acts.join_levels);
+        join_levels.retain(|(_, by, _)| issuers.contains(by));
         let mut trust = Self {
             root,
             mesh,
@@ -102,6 +105,7 @@ impl MeshTrust {
             acted: BTreeMap::new(),
             receipts: BTreeMap::new(),
             statements,
+            join_levels,
             pinned,
         };
         for act in &acts.receipts {
@@ -175,8 +179,12 @@ impl Acts {
             }
             let Some(Ok(value)) = held.value.as_deref().map(|value| Value::read(body.kind, value)) else { continue };
             if let Value::Level(statement) = value {
-                let latest = acts.statements.entry(held.record.author()).or_insert(statement);
-                *latest = statement.max(*latest);
+                if let Some(node) = statement.newcomer(&held.record) {
+                    acts.join_levels.insert((node, held.record.author(), statement.reads));
+                } else {
+                    let latest = acts.statements.entry(held.record.author()).or_insert(statement);
+                    *latest = statement.max(*latest);
+                }
                 continue;
             }
             let is_unreadable =

@@ -1,8 +1,9 @@
 //! The level of the mesh: which forms of records may be written, so that all sites compute one view. No state.
 //!
-//! Every site states the level it reads. The level of the mesh is the lowest among the sites that are let in, so it
-//! rises when the last site is upgraded. Once a site has written a record of a level, an authority pins that level:
-//! the mesh no longer falls below it, and older versions can't join.
+//! Every site states the level it reads; until its first start, the level that was recorded at its join counts.
+//! The level of the mesh is the lowest among the sites that are let in, so it rises when the last site is upgraded.
+//! Once a site has written a record of a level, an authority pins that level: the mesh no longer falls below it, and
+//! older versions can't join.
 //!
 //! The level limits what sites write and is no input of the view. A site that lies about its level can delay new
 //! features, and is named for it; it can't change what a record means.
@@ -70,11 +71,21 @@ impl LevelSurvey<'_> {
         self.trust.statements.get(node).copied().unwrap_or(UNSTATED)
     }
 
+    /// The level that a node reads: by its own statement, or else as recorded at its join.
+    fn reads(&self, node: &NodeKey) -> FormatLevel {
+        let at_join = || {
+            let from = self.trust.join_levels.range((*node, NodeKey([0; 32]), FormatLevel(0))..);
+            let recorded = from.take_while(|(about, ..)| about == node);
+            recorded.filter(|(_, by, _)| !self.trust.is_compromised(by)).map(|(.., level)| *level).min()
+        };
+        self.trust.statements.get(node).map(|own| own.reads).or_else(at_join).unwrap_or(UNSTATED.reads)
+    }
+
     /// The other sites that are let in, each with the level it reads. A lapsed grant can be renewed, so its site counts.
     fn others(&self) -> impl Iterator<Item = (&str, FormatLevel)> {
         self.trust.nodes().filter(|node| *node != self.me).filter_map(|node| {
             let grant = self.trust.grant(&self.trust.lasting(&node)?)?;
-            Some((grant.site.as_str(), self.stated(&node).reads))
+            Some((grant.site.as_str(), self.reads(&node)))
         })
     }
 

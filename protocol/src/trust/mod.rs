@@ -58,6 +58,8 @@ pub struct MeshTrust {
     receipts: BTreeMap<(NodeKey, NodeKey), standing::UpTo>,
     /// The latest statement of each node about levels.
     statements: BTreeMap<NodeKey, LevelStatement>,
+    /// The level that a node read when it joined: the node, the authority that recorded it, and the level.
+    join_levels: BTreeSet<(NodeKey, NodeKey, FormatLevel)>,
     /// The highest level that an authority has pinned.
     pinned: FormatLevel,
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::Timestamp;
 use crate::identity::NodeKey;
 use crate::record::layout::layout;
-use crate::record::{FormatLevel, GrantAction, KindValue, Position, RecordId, ScopeId};
+use crate::record::{FormatLevel, GrantAction, KindValue, Position, Record, RecordId, ScopeId};
 
 /// Most ids an endorsement lists: with its frame it stays below the limit of a value.
 pub const MAX_ENDORSED: usize = 1500;
@@ -322,7 +322,8 @@ impl KindValue for Farewell {
     }
 }
 
-/// A node's statement about levels. It counts for its author alone, whose key is also the key of its record.
+/// A statement about the levels of the node that is the key of its record. A node's own statements count from serial 1.
+/// The authority that admits a node writes serial 0 for it, which holds until the node's first start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LevelStatement {
     /// Counts the node's statements; the greatest holds, whatever the clocks say.
@@ -336,6 +337,21 @@ pub struct LevelStatement {
 layout!(LevelStatement {
     base: [serial, reads, wrote];
 });
+
+impl LevelStatement {
+    /// The statement for a newcomer that reads this level. Version 0.3 ignores the key and takes it for the author's, so
+    /// it never names a level above the author's, and loses against each statement that the author makes for itself.
+    #[must_use]
+    pub fn at_join(reads: FormatLevel) -> Self {
+        Self { serial: 0, reads: reads.min(FormatLevel::CURRENT), wrote: FormatLevel::FIRST }
+    }
+
+    /// The newcomer that this statement is about; `None` if it is about its author.
+    pub(super) fn newcomer(&self, record: &Record) -> Option<NodeKey> {
+        let key = record.body().filter(|_| self.serial == 0)?.key.as_bytes().try_into().ok()?;
+        Some(NodeKey(key))
+    }
+}
 
 impl KindValue for LevelStatement {
     const SINCE: FormatLevel = FormatLevel::FIRST;

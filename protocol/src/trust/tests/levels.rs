@@ -16,6 +16,25 @@ impl Mesh {
         );
     }
 
+    fn record_join(&mut self, by: u8, newcomer: u8) {
+        let value = LevelStatement::at_join(NEWEST).to_bytes();
+        let draft = RecordDraft {
+            scope: Self::trust_scope(),
+            time: HybridTime::at(NOW),
+            kind: RecordKind::LEVEL,
+            key: RecordKey::hash(&key(newcomer).0),
+            value: Some(&value),
+            position: Position { incarnation: Incarnation(100 + u64::from(newcomer)), seq: 1 },
+            grant: self.grants[&by],
+            actor: "",
+            prev: Vec::new(),
+        };
+        let held = StoredRecord { record: draft.sign(&secret(by)).unwrap(), value: Some(Arc::from(value)) };
+        let extended = self.trust().extended(std::slice::from_ref(&held));
+        self.held.push(held);
+        assert_eq!(extended, Some(self.trust()));
+    }
+
     /// The level, and what a newcomer has to read, as node 1 sees them.
     fn levels(&self) -> (u32, u32) {
         let trust = self.trust();
@@ -117,4 +136,17 @@ fn a_grant_with_an_unknown_critical_field_opens_no_handshake_and_voids_no_record
         assert!(mesh.trust().is_unreadable(&mesh.grants[&node]));
     }
     assert!(!mesh.trust().is_unreadable(&mesh.grants[&3]));
+}
+
+#[test]
+fn the_level_recorded_at_a_join_counts_until_the_site_states_its_own() {
+    let mut mesh = Mesh::new();
+    let older = |mesh: &Mesh| mesh.trust().levels(key(1)).held_back_by();
+    mesh.record_join(2, 3);
+    assert_eq!(older(&mesh), ["site-2", "site-4"], "it is no statement about its author");
+    mesh.record_join(3, 4);
+    assert_eq!(older(&mesh), ["site-2", "site-4"], "only an authority records a join");
+    assert_eq!(mesh.due(3), [RecordKind::LEVEL]);
+    mesh.state(3, 1, 1);
+    assert_eq!(older(&mesh), ["site-2", "site-3", "site-4"]);
 }

@@ -8,15 +8,15 @@ use mesh::endpoint::PeerAddress;
 use mesh::join::{Admission, InvitationSecret, JoinRefusal};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::RecordId;
+use protocol::record::{FormatLevel, RecordId};
 use protocol::trust::Grant;
 use wire::membership::{OpenToken, PendingJoins, PendingMachine};
 
-use super::delete_right::{limited, read_with_flags};
+use super::delete_right::read_with_flags;
 use super::ids::free_ids;
 use super::inviting::{MAX_INVITED, check};
 use super::welcome::not_now;
-use super::{MeshError, Operation, Site, taken};
+use super::{MeshError, Site, taken};
 use crate::mesh::enrolment::{Enrolment, Heard, Key, Machine, fingerprint};
 use crate::mesh::invitation::InvitationToken;
 use storage::meta::MetaError;
@@ -95,7 +95,7 @@ impl Site {
     pub(super) async fn enrolled(
         &self,
         newcomer: NodeKey,
-        is_old: bool,
+        reads: FormatLevel,
         secret: &InvitationSecret,
         from: Option<IpAddr>,
         now: Timestamp,
@@ -117,7 +117,7 @@ impl Site {
         let grant = match machine.grant {
             Some(grant) => grant,
             None => {
-                let grant = self.grant_to(machine, is_old, now).await.map_err(not_now)?;
+                let grant = self.grant_to(machine, reads, now).await.map_err(not_now)?;
                 machine.grant = Some(grant);
                 self.keep_enrolment(&enrolment).await.map_err(not_now)?;
                 grant
@@ -126,13 +126,13 @@ impl Site {
         self.admission(grant).await.map_err(not_now)
     }
 
-    async fn grant_to(&self, machine: &Machine, is_old: bool, now: Timestamp) -> Result<RecordId, MeshError> {
+    async fn grant_to(&self, machine: &Machine, reads: FormatLevel, now: Timestamp) -> Result<RecordId, MeshError> {
         self.issues()?;
         let trust = self.records.trust();
         let ids = free_ids(&trust, self.shared_ids(&trust), false).ok_or(MeshError::NoIds)?;
         let (site, labels) = (machine.site.clone().unwrap_or_default(), machine.labels.clone());
         let grant = Grant::of_invited(machine.node, site, labels, &self.veiled(&machine.over), false, ids, now);
-        self.write_grant(&limited(grant, machine.may_delete, is_old), Operation::Create).await
+        self.write_first_grant(grant, machine.may_delete, reads).await
     }
 
     /// Lets a machine in that waits; what its site is called. It hears of it when it asks next.

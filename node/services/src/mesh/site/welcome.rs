@@ -8,8 +8,8 @@ use mesh::link::{CloseCode, Link};
 use protocol::Timestamp;
 use protocol::broadcast::EncodedRecord;
 use protocol::identity::NodeKey;
-use protocol::record::{FormatLevel, RecordId};
-use protocol::trust::Grant;
+use protocol::record::{FormatLevel, RecordId, RecordKind, ValueLayout as _};
+use protocol::trust::{Grant, LevelStatement};
 
 use super::delete_right::limited;
 use super::ids::free_ids;
@@ -33,9 +33,8 @@ impl Site {
             }
         };
         let required = self.records.trust().levels(self.store.meta().author()).required();
-        let is_old = reply.check_level(FormatLevel::NUMBERED_FIELDS).is_err();
         let outcome = match reply.check_level(required) {
-            Ok(()) => self.admit(newcomer, is_old, &secret, link.remote().map(|remote| remote.ip())).await,
+            Ok(()) => self.admit(newcomer, reply.reads(), &secret, link.remote().map(|remote| remote.ip())).await,
             Err(refusal) => Err(refusal),
         };
         match outcome {
@@ -64,7 +63,7 @@ impl Site {
     async fn admit(
         &self,
         newcomer: NodeKey,
-        is_old: bool,
+        reads: FormatLevel,
         secret: &InvitationSecret,
         from: Option<IpAddr>,
     ) -> Result<Admission, JoinRefusal> {
@@ -80,7 +79,7 @@ impl Site {
         }
         let mut invitations = self.invitations().await.map_err(not_now)?;
         let Some(at) = invitation::shown(&invitations, secret, &newcomer, now) else {
-            let outcome = self.enrolled(newcomer, is_old, secret, from, now).await;
+            let outcome = self.enrolled(newcomer, reads, secret, from, now).await;
             if matches!(outcome, Err(JoinRefusal::NotInvited)) {
                 self.tries().failed(from, now);
             }
@@ -90,7 +89,7 @@ impl Site {
         let grant = match &invitation.used {
             Some((_, grant)) => *grant,
             None => {
-                let grant = self.grant(newcomer, is_old, invitation, now).await.map_err(not_now)?;
+                let grant = self.grant(newcomer, reads, invitation, now).await.map_err(not_now)?;
                 invitation.used = Some((newcomer, grant));
                 self.keep(&invitations).await.map_err(not_now)?;
                 grant
@@ -106,7 +105,7 @@ impl Site {
     async fn grant(
         &self,
         node: NodeKey,
-        is_old: bool,
+        reads: FormatLevel,
         invitation: &Invitation,
         now: Timestamp,
     ) -> Result<RecordId, MeshError> {
@@ -115,7 +114,23 @@ impl Site {
         let ids = free_ids(&trust, self.shared_ids(&trust), invitation.authority).ok_or(MeshError::NoIds)?;
         let Invitation { site, labels, over, authority, .. } = invitation.clone();
         let grant = Grant::of_invited(node, site, labels, &self.veiled(&over), authority, ids, now);
-        self.write_grant(&limited(grant, invitation.may_delete, is_old), Operation::Create).await
+        self.write_first_grant(grant, invitation.may_delete, reads).await
+    }
+
+    /// Writes a newcomer's grant. Its level is recorded first, so that it never counts as an old site.
+    pub(super) async fn write_first_grant(
+        &self,
+        grant: Grant,
+        may_delete: bool,
+        reads: FormatLevel,
+    ) -> Result<RecordId, MeshError> {
+        let is_old = reads < FormatLevel::NUMBERED_FIELDS;
+        if !is_old {
+            let (topic, value) =
+                (self.topic(RecordKind::LEVEL, &grant.node), LevelStatement::at_join(reads).to_bytes());
+            self.store.meta().testify(topic, Some(value), self.store.due(), self.own_act("join"), None).await?;
+        }
+        self.write_grant(&limited(grant, may_delete, is_old), Operation::Create).await
     }
 
     pub(super) async fn admission(&self, grant: RecordId) -> Result<Admission, MeshError> {

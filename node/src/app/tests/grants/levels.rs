@@ -29,6 +29,18 @@ impl Running {
         }
     }
 
+    /// Writes a grant like that of another site, and nothing about a level.
+    async fn admit_at_first_level(&self, site: &str) {
+        use protocol::record::{ScopeId, ValueLayout as _};
+        let (meta, node) = (self.node.store.meta(), protocol::identity::NodeKey([7; 32]));
+        let trust = meta.trust();
+        let other = trust.nodes().filter(|other| *other != self.key()).find_map(|other| trust.lasting(&other)).unwrap();
+        let grant = Grant { node, site: site.into(), ..trust.grant(&other).unwrap().clone() };
+        let (scope, key) = (ScopeId::trust(trust.mesh()), RecordKey::hash(&node.0));
+        let topic = Topic { scope, kind: RecordKind::GRANT, key };
+        meta.testify(topic, Some(grant.to_bytes()), Timestamp(0), act(&self.world), None).await.unwrap();
+    }
+
     fn required(&self) -> FormatLevel {
         self.node.store.meta().trust().levels(self.key()).required()
     }
@@ -39,15 +51,18 @@ async fn a_numbered_field_waits_for_the_last_site_and_survives_edits() {
     let calendar = Calendar::new();
     let first = Running::start(&calendar, None).await;
     first.make_project("app").await;
-    // A site that has joined and never ran has stated nothing, like one of the first level.
+    // A site of this version that never ran holds nothing back. A site of the first level has only its grant.
     let ((dir, config), world) = (place(), world(&calendar));
     sites::take_up(&config, &world, &first.invite("shop", false).await, &mut |_| {}).await.unwrap();
-    assert_eq!(first.node.site.shown().await.level_held_back_by, ["shop"]);
+    assert_eq!(first.node.site.shown().await.level, FormatLevel::CURRENT.0);
+    first.admit_at_first_level("kiosk").await;
+    assert_eq!(first.node.site.shown().await.level_held_back_by, ["kiosk"]);
     let refusal = first.edit_app(Some(FieldTag::optional(900))).await.unwrap_err().to_string();
-    assert!(refusal.contains("needs mesh level 2") && refusal.contains("shop"), "{refusal}");
+    assert!(refusal.contains("needs mesh level 2") && refusal.contains("kiosk"), "{refusal}");
     assert!(first.edit_app(None).await.unwrap().is_empty());
 
     let shop = Running::open(dir, config, world).await;
+    first.node.site.end("kiosk", SiteEndReason::Retired, act(&first.world)).await.unwrap();
     eventually("the level rises", async || first.node.site.shown().await.level == FormatLevel::CURRENT.0).await;
     assert_eq!(first.required(), FormatLevel::FIRST);
     let fields = first.edit_app(Some(FieldTag::optional(900))).await.unwrap();
