@@ -16,6 +16,9 @@ use crate::roster::{Roster, SitePlacement};
 /// How many neighbours a site that has just come asks for all statuses of the region.
 pub(super) const WANTS: u8 = 3;
 
+/// In a region of up to so many sites it asks while any status is missing; in a larger one while half of them are.
+const SMALL_REGION: usize = 64;
+
 /// Between two such questions, and between two answers to the same neighbour.
 const WANT_AFTER: Duration = Duration::from_secs(60);
 const ANSWER_AFTER: Duration = Duration::from_secs(600);
@@ -46,8 +49,10 @@ pub(super) struct Link {
     goes: Goes,
     /// Statuses to hand on. Each version enters once, so it is sent once.
     pub(super) pending: BTreeSet<NodeKey>,
-    /// Sites that were lost, or found again, since this neighbour was told.
+    /// Sites that were lost, found again or first heard of since this neighbour was told.
     pub(super) news: BTreeSet<NodeKey>,
+    /// How many more sites may be introduced to it. That leaves half of a summary's room for news of losses.
+    introductions: usize,
     /// Somebody says that this neighbour is lost.
     pub(super) is_doubted: bool,
     /// It has not been told yet how this site is doing.
@@ -95,6 +100,7 @@ impl Link {
             goes,
             pending: BTreeSet::new(),
             news: BTreeSet::new(),
+            introductions: if here.is_metered || there.is_metered { 0 } else { limit / 2 },
             is_doubted: false,
             is_new: true,
             told: 0,
@@ -186,6 +192,22 @@ impl Link {
 }
 
 impl Presence {
+    /// Tells some neighbours of a running site without waiting for the next summary, unless they get its statuses.
+    pub(super) fn introduce(&mut self, site: NodeKey, is_for: impl Fn(&NodeKey) -> bool, roster: &dyn Roster) {
+        let (Some(here), Some(there)) = (roster.place(&self.me), roster.place(&site)) else { return };
+        // A site that was cut off has lost all others, and must not spread that when it returns.
+        if site == self.me || self.known.get(&site).is_none_or(Known::is_lost) {
+            return;
+        }
+        let is_flooded = there.region == here.region && !there.is_metered;
+        for (peer, link) in &mut self.links {
+            let is_due = link.introductions > 0 && *peer != site && !(is_flooded && link.takes_statuses());
+            if is_due && is_for(peer) && link.news.insert(site) {
+                link.introductions -= 1;
+            }
+        }
+    }
+
     /// What is due to a neighbour.
     pub(super) fn serve(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) -> Option<Message> {
         let plan = self.plan;
@@ -240,10 +262,14 @@ impl Presence {
         (!is_empty).then_some(message)
     }
 
-    /// Asks one more neighbour for all statuses while less than half of them are here.
+    /// Asks one more neighbour for all statuses while too few are here: a site without one counts as offline.
     pub(super) fn want_when_due(&mut self, now: Duration) {
         let (left, from) = self.wants;
-        if left == 0 || now < from || self.census.held() * 2 >= self.census.speakers() {
+        let speakers = self.census.speakers();
+        let of_region = || self.known.values().filter(|about| about.status().is_some() && !about.is_beyond).count();
+        let has_enough =
+            || if speakers <= SMALL_REGION { of_region() >= speakers } else { self.census.held() * 2 >= speakers };
+        if left == 0 || now < from || has_enough() {
             return;
         }
         let peers: Vec<NodeKey> =

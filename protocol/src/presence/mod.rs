@@ -8,6 +8,7 @@
 //!
 //! - A site whose links ended, and which can't be reached, is told of at once ([`Presence::lost`]), and when it is back;
 //!   within the budget of the summaries. A site that hears so of itself signs a new status, which settles it.
+//! - Within the same budget, a new neighbour is told at once of the running sites, and all neighbours of a new site.
 //! - What a site receives stays under [`PresencePlan::budget`] bytes a second, whatever the size of its region: the
 //!   period of the statuses grows with the number of sites ([`Presence::period`]).
 //! - All that is kept is bounded by the roster: what concerns others is dropped.
@@ -176,12 +177,19 @@ impl Presence {
             // After a sleep, too: much may have been said meanwhile.
             self.wants.0 = link::WANTS;
         }
+        let is_first_contact = !self.known.contains_key(&peer);
         self.hears(peer, now);
         let mut link = Link::new(&here, &there, now, &self.plan, &mut self.draw);
         if self.known.get(&self.me).is_some_and(|me| me.status().is_some()) && link.takes_status_of_sender() {
             link.pending.insert(self.me);
         }
         self.links.insert(peer, link);
+        if is_first_contact {
+            self.introduce(peer, |_| true, roster);
+        }
+        for site in self.known.keys().copied().take(MAX_SUMMARY).collect::<Vec<_>>() {
+            self.introduce(site, |to| *to == peer, roster);
+        }
     }
 
     /// A neighbour is gone. When it was last there is kept.

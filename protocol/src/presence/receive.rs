@@ -22,6 +22,8 @@ impl Presence {
             Err(fault) => return vec![PresenceEffect::Failed(peer, fault)],
         };
         self.hears(peer, now);
+        let named = message.statuses.iter().map(|it| it.said.site).chain(message.summary.iter().map(|it| it.site));
+        let unheard: Vec<NodeKey> = named.filter(|site| !self.known.contains_key(site)).collect();
         for status in message.statuses {
             match self.take(status, peer, &here, now, roster) {
                 Ok(answer) => effects.extend(answer.map(|answer| PresenceEffect::Send(peer, answer.encode()))),
@@ -44,6 +46,9 @@ impl Presence {
             {
                 self.spread(entry.site, Some(peer));
             }
+        }
+        for site in unheard {
+            self.introduce(site, |to| *to != peer, roster);
         }
         if message.wants {
             self.grant_wish(&peer, now);

@@ -221,3 +221,37 @@ fn a_site_that_is_said_to_be_lost_and_is_not_says_so_itself() {
     group.run(secs(120));
     assert_eq!(group.who_miss(site), 0);
 }
+
+#[test]
+fn forty_two_sites_in_two_regions_soon_agree_on_who_runs() {
+    let places: Vec<(&str, bool)> = (0..42).map(|n| (if n < 21 { "north" } else { "south" }, false)).collect();
+    let mut group = Group::new(&places);
+    group.weave(&(0..21).collect::<Vec<_>>(), 4);
+    group.weave(&(21..42).collect::<Vec<_>>(), 4);
+    group.link(0, 21);
+    group.link(10, 31);
+    (0..42).for_each(|site| group.publish(site, fields(site as u64)));
+    group.run(secs(60));
+    for site in &group.sites {
+        assert!(group.keys.iter().all(|key| site.seen(key, group.now).is_some() && !site.is_lost(key)));
+    }
+    assert_eq!(group.sites[0].seen(&group.keys[38], group.now).unwrap().proven(), None, "known only by reports");
+    group.lose(38);
+    group.run(secs(45));
+    assert_eq!(group.who_miss(38), 41);
+}
+
+#[test]
+fn a_newcomer_with_many_neighbours_still_asks_for_the_other_statuses() {
+    let mut group = two_regions();
+    group.sleep(9);
+    group.run(secs(900));
+    group.asleep[9] = false;
+    group.sites[9] = Presence::new(secret(9), PresencePlan::default(), [201; 32]);
+    group.publish(9, fields(9));
+    (10..16).for_each(|far| group.link(9, far));
+    group.run(secs(10));
+    group.link(9, 2);
+    group.run(secs(20));
+    assert!((0..10).all(|site| group.sites[9].is_fresh(&group.keys[site], group.now)));
+}
