@@ -11,6 +11,7 @@ mod immutable;
 mod last_copy;
 mod limits;
 mod migration;
+mod offline_sites;
 mod on_demand;
 mod outage;
 mod outcomes;

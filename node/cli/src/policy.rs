@@ -80,6 +80,11 @@ impl PolicyCommand<'_> {
             ("edit", Some(name)) if self.has(DRY_RUN) => {
                 self.plan(session, &json!({ "id": self.policies.id(name)?, "policy": body()? }))
             }
+            ("list", _) if self.project.is_none() => {
+                let hint = "Policies of the whole mesh only. For a project's: portolan project policy PROJECT list";
+                session.terminal.progress(hint);
+                return Ok(None);
+            }
             ("history", Some(name)) => session.print_list(&VERSIONS, &self.versions(name)?),
             ("rollback", Some(name)) => self.roll_back(session, name),
             _ => return Ok(None),

@@ -1,6 +1,6 @@
 //! `portolan policy status` and `portolan policy run`: how far the sites are with the replication policies.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -23,6 +23,7 @@ const RUN: &str = "run";
 const NAME: &str = "name";
 const WAIT: &str = "wait";
 const TIMEOUT: &str = "timeout";
+const MIN_SITES: &str = "min-sites";
 
 /// How long the node may take to ask all sites.
 const ANSWER: Duration = Duration::from_secs(60);
@@ -33,10 +34,34 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from
 /// How long a policy that was created at another site may be on its way to the node that is asked.
 const ARRIVES: Duration = Duration::from_secs(5);
 
+/// How many of a policy's sites a wait needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum MinSites {
+    Count(usize),
+    Percent(usize),
+}
+
+impl MinSites {
+    fn parse(text: &str) -> Result<Self, &'static str> {
+        match text.strip_suffix('%').map_or_else(|| text.parse().map(Self::Count), |it| it.parse().map(Self::Percent)) {
+            Ok(least @ (Self::Count(1..) | Self::Percent(1..=100))) => Ok(least),
+            _ => Err("give a number of sites from 1, such as 37, or a share from 1% to 100%"),
+        }
+    }
+
+    const fn of(self, sites: usize) -> usize {
+        match self {
+            Self::Count(count) => count,
+            Self::Percent(percent) => (sites * percent).div_ceil(100),
+        }
+    }
+}
+
 /// The subcommands.
 pub(crate) fn commands() -> [Command; 2] {
     let name = || Arg::new(NAME).value_name("NAME");
-    let wait = "Wait until every site that is not away holds all that it should. Exits with 7 on timeout";
+    let wait = "Wait until every selected site holds all that it should; an offline site does not. Exits with 7 on \
+                timeout, and if a policy is disabled or selects no site";
     let waiting = [
         Arg::new(WAIT).long(WAIT).action(ArgAction::SetTrue).help(wait),
         Arg::new(TIMEOUT)
@@ -46,6 +71,13 @@ pub(crate) fn commands() -> [Command; 2] {
             .default_value("10m")
             .requires(WAIT)
             .help("Longest time to wait"),
+        Arg::new(MIN_SITES)
+            .long(MIN_SITES)
+            .value_name("N|PERCENT")
+            .value_parser(MinSites::parse)
+            .default_value("100%")
+            .requires(WAIT)
+            .help("Succeed once this many of each policy's sites are up to date, such as 37 or 90%"),
     ];
     [
         Command::new(STATUS)
@@ -93,22 +125,35 @@ pub(crate) fn run(
     let started =
         (verb == RUN).then(|| ask(Method::POST, format!("replication-runs?{}", query.join("&")))).transpose()?;
     if arguments.get_flag(WAIT) {
-        return wait(session, node, arguments.get_one::<Period>(TIMEOUT).map_or(Duration::ZERO, |it| it.0), &status);
+        let timeout = arguments.get_one::<Period>(TIMEOUT).map_or(Duration::ZERO, |it| it.0);
+        let least = arguments.get_one::<MinSites>(MIN_SITES).copied().unwrap_or(MinSites::Percent(100));
+        return wait(session, node, (timeout, least), &status);
     }
     let status = started.map_or_else(status, Ok)?;
-    session.terminal.answer(&text(&status), &status)?;
+    session.terminal.answer(&text(&status, &|_, site| is_up_to_date(site)), &status)?;
     Ok(Exit::Ok)
+}
+
+/// A report counts only if it covers all that the asked site knows.
+fn is_up_to_date(site: &PolicyAtSite) -> bool {
+    site.current && site.state == State::Complete
+}
+
+/// The reason why no wait for a policy can succeed.
+fn obstacle(policy: &PolicyStatus) -> Option<&'static str> {
+    let is_disabled = policy.sites.iter().any(|site| site.current && site.state == State::Disabled);
+    if policy.sites.is_empty() { Some("selects no site") } else { is_disabled.then_some("is disabled") }
 }
 
 /// A site is done once it has been complete at any time since the wait began, so later pushes do not prolong the wait.
 fn wait(
     session: &mut Session<'_>,
     node: &Connection,
-    timeout: Duration,
+    (timeout, least): (Duration, MinSites),
     status: &dyn Fn() -> Result<Received<ReplicationStatus>, Failure>,
 ) -> Result<Exit, Failure> {
     let clock = std::sync::Arc::clone(&session.host.clock);
-    let (begun, mut done, mut shown) = (clock.monotonic(), BTreeMap::new(), String::new());
+    let (begun, mut done, mut shown) = (clock.monotonic(), BTreeSet::new(), String::new());
     loop {
         let (answer, waited) = (status(), clock.monotonic().saturating_sub(begun));
         let pause = (waited / 8).clamp(PAUSES.0, PAUSES.1).min(timeout.saturating_sub(waited));
@@ -119,22 +164,30 @@ fn wait(
             }
             answer => answer?,
         };
-        let mut open = Vec::new();
+        let id = |policy: &PolicyStatus, site: &PolicyAtSite| (policy.project.clone(), policy.id, site.site.clone());
         for policy in &status.policies {
-            for site in policy.sites.iter().filter(|site| site.state != State::Away) {
-                let is_done = done.entry((policy.project.clone(), policy.id, site.site.clone())).or_insert(false);
-                *is_done |= site.current && matches!(site.state, State::Complete | State::Disabled);
-                open.extend((!*is_done).then_some(site));
+            done.extend(policy.sites.iter().filter(|site| is_up_to_date(site)).map(|site| id(policy, site)));
+        }
+        let is_done = |policy: &PolicyStatus, site: &PolicyAtSite| done.contains(&id(policy, site));
+        let (mut open, mut is_reached) = (Vec::new(), true);
+        for policy in &status.policies {
+            let (sites, behind) = (policy.sites.len(), policy.sites.iter().filter(|site| !is_done(policy, site)));
+            if sites - behind.clone().count() < least.of(sites) {
+                is_reached = false;
+                open.extend(behind);
             }
         }
-        if open.is_empty() || waited >= timeout {
-            session.terminal.answer(&text(&status), &status)?;
-            return Ok(if open.is_empty() { Exit::Ok } else { Exit::Degraded });
+        let is_futile = status.policies.is_empty() || status.policies.iter().any(|it| obstacle(it).is_some());
+        let succeeded = is_reached && !is_futile;
+        // An edit or a label from another site may still be on its way.
+        if succeeded || waited >= timeout || is_futile && waited >= ARRIVES {
+            session.terminal.answer(&text(&status, &is_done), &status)?;
+            return Ok(if succeeded { Exit::Ok } else { Exit::Degraded });
         }
         let first = open.iter().take(3).map(|site| format!("{} ({})", line(&site.site), site.state.words()));
         let more = if open.len() > 3 { format!(" and {} more", open.len() - 3) } else { String::new() };
         let news = format!("waiting for {}{more}", first.collect::<Vec<_>>().join(", "));
-        if news != shown {
+        if news != shown && !open.is_empty() {
             session.terminal.progress(&news);
             shown = news;
         }
@@ -146,13 +199,17 @@ fn title(policy: &PolicyStatus) -> String {
     policy.project.as_ref().map_or_else(|| policy.name.clone(), |project| format!("{project}/{}", policy.name))
 }
 
+fn has_answered(site: &PolicyAtSite) -> bool {
+    !matches!(site.state, State::Away | State::OldVersion | State::NotAsked | State::Silent)
+}
+
 fn row(policy: &PolicyStatus, site: &PolicyAtSite) -> Vec<String> {
     let seconds = |seconds| period(Duration::from_secs(seconds));
     let is_retried = matches!(site.state, State::DiskFull | State::NoSource | State::Failing);
     let word = if is_retried { "next attempt at" } else { "until" };
     let until = site.until.map(|until| format!(", {word} {}", moment(until))).unwrap_or_default();
     let mut row = vec![title(policy), site.site.clone(), site.region.clone()];
-    if matches!(site.state, State::Away | State::OldVersion | State::NotAsked | State::Silent) {
+    if !has_answered(site) && site.as_of.is_none() {
         row.resize(8, String::new());
     } else {
         let budget = policy.monthly_bytes.map(|budget| format!(" of {}", bytes(budget))).unwrap_or_default();
@@ -165,23 +222,22 @@ fn row(policy: &PolicyStatus, site: &PolicyAtSite) -> Vec<String> {
             format!("{}{budget}", bytes(site.month_bytes)),
         ]);
     }
-    row.push(format!("{}{until}", site.state.words()));
+    let as_of = site.as_of.map(|at| format!(", last report {}", moment(at))).unwrap_or_default();
+    row.push(format!("{}{until}{as_of}", site.state.words()));
     row
 }
 
-fn text(status: &ReplicationStatus) -> String {
+fn text(status: &ReplicationStatus, is_done: &dyn Fn(&PolicyStatus, &PolicyAtSite) -> bool) -> String {
     if status.policies.is_empty() {
         return "there are no replication policies: `portolan policy create --help` shows how to make one\n".into();
     }
     let all = || status.policies.iter().flat_map(|policy| policy.sites.iter().map(move |site| (policy, site)));
     let rows: Vec<_> = all().map(|(policy, site)| row(policy, site)).collect();
     let mut text = table(&["POLICY", "SITE", "REGION", "HELD", "PENDING", "LAG", "ETA", "THIS MONTH", "STATE"], &rows);
-    for policy in status.policies.iter().filter(|policy| policy.sites.is_empty()) {
-        let _ = writeln!(text, "the policy {} selects no site", line(&title(policy)));
-    }
     for (policy, site) in all().filter(|(_, site)| site.last_error.is_some() || !site.lagging.is_empty()) {
         let missing = count(site.wanted.saturating_sub(site.held), "image", "images");
-        let _ = writeln!(text, "\n{} lacks {missing} of {}:", line(&site.site), line(&title(policy)));
+        let lacks = if has_answered(site) { "lacks" } else { "is not known to have" };
+        let _ = writeln!(text, "\n{} {lacks} {missing} of {}:", line(&site.site), line(&title(policy)));
         for image in &site.lagging {
             let reference = image.tag.as_ref().map_or_else(|| format!("@{}", image.digest), |tag| format!(":{tag}"));
             let error = image.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
@@ -192,5 +248,30 @@ fn text(status: &ReplicationStatus) -> String {
             let _ = writeln!(text, "  {}", line(error));
         }
     }
+    text.push('\n');
+    for policy in &status.policies {
+        let (done, all) = (policy.sites.iter().filter(|site| is_done(policy, site)).count(), policy.sites.len());
+        let is_idle = policy.sites.iter().all(|site| is_up_to_date(site) && site.wanted == 0);
+        let name = title(policy);
+        if let Some(remark) = obstacle(policy).or(is_idle.then_some("wants no image at its sites")) {
+            let _ = writeln!(text, "the policy {} {remark}", line(&name));
+        }
+        let _ = writeln!(text, "{}: up to date at {done} of {}", line(&name), count(all as u64, "site", "sites"));
+    }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_is_rounded_up_and_is_never_nothing() {
+        for (text, needed) in [("37", 37), ("50", 50), ("100%", 40), ("91%", 37), ("1%", 1)] {
+            assert_eq!(MinSites::parse(text).map(|least| least.of(40)), Ok(needed), "{text}");
+        }
+        for text in ["0", "0%", "101%", "0.9", "-1", "%", "all", ""] {
+            assert!(MinSites::parse(text).is_err(), "{text}");
+        }
+    }
 }

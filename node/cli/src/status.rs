@@ -27,8 +27,7 @@ pub(super) fn ask(connection: &Connection) -> Result<Received<NodeStatus>, Failu
 pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
     let (connection, now) = (session.connection()?, session.host.clock.now());
     let status = ask(&connection)?;
-    let has_tls = status.listen.iter().any(|url| url.starts_with("https://"));
-    let site = if has_tls { overview(&connection)? } else { Received::default() };
+    let site = overview(&connection)?;
     let https = site.https.as_ref().map(|https| certificate::check(https, now));
     let mut wrong = degraded(&status);
     if https.as_ref().is_some_and(|check| check.state == State::Fail) {
@@ -36,8 +35,11 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
     } else if site.https.as_ref().is_some_and(|https| https.problem.is_some()) {
         wrong.push("can't renew its HTTPS certificate".into());
     }
-    let text = screen(&status, https.as_ref(), &wrong, now, &session.terminal);
-    session.terminal.answer(&text, &json!({ "degraded": wrong, "node": status, "https": site.json["https"] }))?;
+    let text = screen(&status, https.as_ref(), (&wrong, site.cut_off().is_some()), now, &session.terminal);
+    let (https, since) = (&site.json["https"], site.cut_off_since);
+    session
+        .terminal
+        .answer(&text, &json!({ "degraded": wrong, "node": status, "https": https, "cut_off_since": since }))?;
     Ok(if wrong.is_empty() { Exit::Ok } else { Exit::Degraded })
 }
 
@@ -47,8 +49,19 @@ pub(super) fn degraded(status: &NodeStatus) -> Vec<String> {
     status.faults().iter().map(ToString::to_string).collect()
 }
 
-fn screen(status: &NodeStatus, https: Option<&Check>, wrong: &[String], now: Timestamp, terminal: &Terminal) -> String {
-    let (tone, health) = if wrong.is_empty() { (Tone::Good, "ok") } else { (Tone::Bad, "degraded") };
+/// A node that is cut off is not degraded: it serves what it holds.
+fn screen(
+    status: &NodeStatus,
+    https: Option<&Check>,
+    (wrong, is_cut_off): (&[String], bool),
+    now: Timestamp,
+    terminal: &Terminal,
+) -> String {
+    let (tone, health) = match (wrong.is_empty(), is_cut_off) {
+        (true, false) => (Tone::Good, "ok"),
+        (true, true) => (Tone::Doubtful, "running, but cut off from all other sites"),
+        (false, _) => (Tone::Bad, "degraded"),
+    };
     let mut rows = vec![row("node", health.into())];
     rows.extend(wrong.iter().map(|one| row("", one.clone())));
     rows.extend([
@@ -171,7 +184,7 @@ mod tests {
     #[test]
     fn one_screen_says_it_all() {
         let (terminal, ..) = captured(Format::Table, false);
-        let shown = screen(&healthy(), None, &[], Timestamp(7_200_000), &terminal);
+        let shown = screen(&healthy(), None, (&[], false), Timestamp(7_200_000), &terminal);
         let expected = "\
 node      ok
 version   0.1.0, up 2h
@@ -185,15 +198,16 @@ scrub     not run since the node started
 snapshot  60m ago
 ";
         assert_eq!(shown, expected);
-        let away = NodeStatus { other_sites: vec!["shop-2 is away, seen 4 min ago".into()], ..healthy() };
-        let shown = screen(&away, None, &degraded(&away), Timestamp(0), &terminal);
+        let away = NodeStatus { other_sites: vec!["shop-2 is offline, last contact 4 min ago".into()], ..healthy() };
+        let shown = screen(&away, None, (&degraded(&away), false), Timestamp(0), &terminal);
         assert!(
-            shown.starts_with("node      ok") && shown.ends_with("mesh      shop-2 is away, seen 4 min ago\n"),
+            shown.starts_with("node      ok")
+                && shown.ends_with("mesh      shop-2 is offline, last contact 4 min ago\n"),
             "{shown}"
         );
         let status = NodeStatus { unscanned: 2, ..healthy() };
         assert!(
-            screen(&status, None, &[], Timestamp(0), &terminal)
+            screen(&status, None, (&[], false), Timestamp(0), &terminal)
                 .contains("scans     2 projects ask for scans, and no site scans")
         );
     }

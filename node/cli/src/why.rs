@@ -101,6 +101,7 @@ fn at_pull(why: &PullExplanation) -> String {
         text.push_str(&format!("the tag pointed to {digest} {ago} ago; {here}\n"));
     }
     text.push_str(&format!("next pull: {}\n", line(&why.then)));
+    text.extend(why.outage.iter().map(|outage| format!("{}\n", line(outage))));
     text
 }
 

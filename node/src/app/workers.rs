@@ -27,7 +27,7 @@ const AUDIT_PERIOD: Duration = Duration::from_secs(1);
 const PULLS_PERIOD: Duration = Duration::from_secs(5);
 
 /// How often the numbers of the mesh are worked out.
-const MESH_PERIOD: Duration = Duration::from_secs(15);
+const MESH_PERIOD: Duration = Duration::from_secs(5);
 
 /// How often what the caches of other registries hold is written down, and room is made.
 const CACHES_PERIOD: Duration = Duration::from_secs(3);
@@ -80,6 +80,8 @@ impl Node {
         self.until_stopped("pulled images", async move { registry.keep_images_whole().await });
         let (site, directory) = (Arc::clone(&self.site), Arc::clone(self.registry.directory()));
         self.until_stopped("first reconciliation", async move { site.follow_catch_up(&directory).await });
+        let registry = self.registry.clone();
+        self.until_stopped("reports of sites", async move { registry.collect_site_reports().await });
         let (site, names) = (Arc::clone(&self.site), config.mesh.names());
         self.until_stopped("names of sites", async move { site.follow_names(&RealNetwork, &names).await });
         let site = Arc::clone(&self.site);
@@ -97,6 +99,7 @@ impl Node {
         self.every("jobs", JOBS_PERIOD, registry.clone(), |registry| async move { registry.start_due_jobs().await });
         self.every("mesh", MESH_PERIOD, (Arc::clone(site), Arc::clone(app)), |(site, app)| async move {
             app.metrics().mesh(&site.levels().await);
+            site.save_contacts().await;
         });
         let parts = (workers.clone(), Arc::clone(audit), registry.clone());
         self.every("audit", AUDIT_PERIOD, parts, |(scope, audit, registry)| async move {

@@ -130,6 +130,16 @@ impl Error {
         Self::new(StatusCode::TOO_MANY_REQUESTS, "TOOMANYREQUESTS", message).retry_after(after)
     }
 
+    /// Adds a possible reason to the message of a 404.
+    #[must_use]
+    pub fn absent_because(mut self, reason: Option<String>) -> Self {
+        let reason = reason.filter(|_| self.0.status == StatusCode::NOT_FOUND);
+        if let Some((entry, reason)) = self.0.entries.first_mut().zip(reason) {
+            entry.message = format!("{}; {reason}", entry.message).into();
+        }
+        self
+    }
+
     fn retry_after(self, seconds: u32) -> Self {
         self.header(RETRY_AFTER, HeaderValue::from(seconds))
     }

@@ -1,5 +1,5 @@
 //! `/livez`, `/readyz`, `/metrics`: for those who watch, without log-in. The numbers of each upstream name it: they are for the
-//! operator's own listener, and for who may see the list of registries.
+//! operator's own listener, and for who may see the list of registries. Those of each site are for that listener and for administrators.
 //!
 //! A node whose store became read-only stays ready: it still serves pulls, which is what an edge is for, and says
 //! `read-only` in the body and in the metrics. It is not ready before it has recovered, before the first reconciliation
@@ -19,11 +19,22 @@ use crate::policy::{Permission, Resource, Verb};
 /// How the labels of a number begin that is one upstream's.
 const OF_UPSTREAM: &str = "{upstream=";
 
-/// Whoever shows nothing, or nothing good, gets the numbers all the same, without names.
-async fn may_see_upstreams(call: &mut Call) -> bool {
+/// The same for a site's.
+const OF_SITE: &str = "{site=";
+
+/// The labels that a caller may not see. Whoever shows nothing, or nothing good, gets the other numbers all the same.
+async fn hidden_labels(call: &mut Call) -> Vec<&'static str> {
     const LIST: Permission = Permission::new(Resource::Registry, Verb::List);
+    if call.origin.surface == Surface::Telemetry {
+        return Vec::new();
+    }
     let shows = !matches!(call.credentials(), Ok(ClientCredentials::None));
-    shows && call.identify(Challenge::default).await.is_ok() && call.gate().permit_system(&call.principal, LIST).is_ok()
+    let is_known = shows && call.identify(Challenge::default).await.is_ok();
+    let labels = [
+        (OF_UPSTREAM, is_known && call.gate().permit_system(&call.principal, LIST).is_ok()),
+        (OF_SITE, is_known && call.gate().permit_administration(&call.principal).is_ok()),
+    ];
+    labels.into_iter().filter_map(|(label, may_see)| (!may_see).then_some(label)).collect()
 }
 
 pub(super) async fn answer(call: &mut Call) -> Result<Response, Error> {
@@ -62,10 +73,10 @@ async fn metrics(call: &mut Call) -> Response {
         let expiry = status.validity.map_or(0, |dates| dates.not_after.as_secs());
         call.app.metrics().certificate(status.source, expiry, status.problem.is_some());
     }
-    let mut numbers = call.app.metrics().render();
-    if call.origin.surface != Surface::Telemetry && !may_see_upstreams(call).await {
-        numbers = numbers.split_inclusive('\n').filter(|line| !line.contains(OF_UPSTREAM)).collect();
-    }
+    let hidden = hidden_labels(call).await;
+    let all = call.app.metrics().render();
+    let numbers: String =
+        all.split_inclusive('\n').filter(|line| !hidden.iter().any(|label| line.contains(label))).collect();
     let mut response = Response::new(Body::full(numbers));
     let kind = HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
     response.headers_mut().insert(CONTENT_TYPE, kind);

@@ -28,7 +28,7 @@ test('three sites are cut and healed while the pages of both sides are open', as
 
   nodes.cut(ship);
   const noticed = { timeout: 120_000 };
-  await expect(siteRow(page, 'ship')).toContainText('Away', noticed);
+  await expect(siteRow(page, 'ship')).toContainText('Offline', noticed);
   await expect(aboard.getByText(/This site is cut off from the mesh/)).toBeVisible(noticed);
   await pushImage(office, 'library/chart:2');
 

@@ -69,6 +69,8 @@ pub struct PullExplanation {
     pub fallback: Option<Digest>,
     /// The node's next step, in words.
     pub then: String,
+    /// Since when this site is cut off, and which sites of the project are offline. Sites are named only after a log-in.
+    pub outage: Option<String>,
 }
 
 /// An upstream that a pull could use.

@@ -250,6 +250,18 @@ pub struct MatrixCell {
     /// Whether its bytes may not be there, by residency or by the site's grant.
     pub forbidden: bool,
     pub held: HeldState,
+    /// Set if the site did not answer, and its last report on a policy covers the image.
+    pub last_known: Option<LastKnownCopy>,
+}
+
+/// An image at a site that does not answer, by the site's last report.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LastKnownCopy {
+    /// False also if the image was pushed after the report.
+    pub held: bool,
+    /// The time of the report, in milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub as_of: protocol::Timestamp,
 }
 
 /// Why an image is at some sites and not at others.

@@ -24,7 +24,7 @@ pub struct PolicyStatus {
     pub sites: Vec<PolicyAtSite>,
 }
 
-/// One policy at one site. The figures are zero if the site did not answer.
+/// One policy at one site. If the site did not answer, the figures are the last known ones, or zero.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PolicyAtSite {
@@ -38,6 +38,10 @@ pub struct PolicyAtSite {
     pub until: Option<Timestamp>,
     /// Whether the figures follow from the same policies, sites and images that the answering site knows.
     pub current: bool,
+    /// For a site that did not answer: the time of its last report, in milliseconds since 1970. `held` is from that
+    /// report, and images that were pushed later count as missing. Null if there is no report.
+    #[schemars(with = "Option<u64>")]
+    pub as_of: Option<Timestamp>,
     /// Images that belong at the site.
     pub wanted: u64,
     /// Those of them that are complete there.
@@ -86,7 +90,7 @@ pub enum ReplicationState {
     Unreadable,
     /// The site has not yet received or evaluated the latest policies or images.
     CatchingUp,
-    /// The site is known to be away.
+    /// The site is offline.
     Away,
     /// The site's version knows no replication policies.
     OldVersion,
@@ -117,7 +121,7 @@ impl ReplicationState {
             Self::Disabled => "disabled",
             Self::Unreadable => "can't read the policy",
             Self::CatchingUp => "catching up",
-            Self::Away => "away",
+            Self::Away => "offline",
             Self::OldVersion => "needs an upgrade",
             Self::NotAsked => "metered, not asked",
             Self::Silent => "no answer",

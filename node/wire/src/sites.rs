@@ -37,9 +37,12 @@ pub struct MeshOverview {
     pub https: Option<CertificateStatus>,
     /// Seconds without a connection to any other site; null if the site has a connection or needs none.
     pub alone: Option<u64>,
+    /// Since when this site is cut off from all others, in milliseconds since 1970; null if it is not.
+    #[schemars(with = "Option<u64>")]
+    pub cut_off_since: Option<Timestamp>,
     /// Sites that refuse connections from this site because it was removed.
     pub refused_by: Vec<String>,
-    /// Notes for the operator: which sites are away, and whether this site is cut off.
+    /// Notes for the operator: which sites are offline, and whether this site is cut off.
     pub notes: Vec<String>,
     /// The level of the mesh: which forms of records may be written.
     pub level: u32,
@@ -60,11 +63,11 @@ impl MeshOverview {
         self.sites.iter().filter(|site| site.authority && site.standing == "in").count()
     }
 
-    /// For how many seconds this site has been cut off: it has had no connection for a while, and sites are away.
+    /// For how many seconds this site has been cut off: it has had no connection for a while, and sites are offline.
     pub fn cut_off(&self) -> Option<u64> {
         /// A site that has just started or lost its last link needs a moment to connect.
         const AFTER: u64 = 15;
-        self.alone.filter(|seconds| *seconds >= AFTER && self.sites.iter().any(SiteOverview::is_away))
+        self.alone.filter(|seconds| *seconds >= AFTER && self.sites.iter().any(SiteOverview::is_offline))
     }
 }
 
@@ -86,6 +89,12 @@ pub struct SiteOverview {
     pub grant_ends: u64,
     /// Seconds since the site was last seen; null if it has not been since this node started.
     pub last_seen: Option<u64>,
+    /// The last sign of life, in milliseconds since 1970, also from before this node started; null if there was none.
+    /// Reports by other sites are rounded down, by ten minutes for each site that passed them on.
+    #[schemars(with = "Option<u64>")]
+    pub last_contact: Option<Timestamp>,
+    /// Seconds for which the site may have missed changes: by its own status, or since the last contact if it is offline.
+    pub lag: Option<u64>,
     /// Whether the site was seen recently.
     pub fresh: bool,
     /// The transport of the current connection: `quic` or `tcp`.
@@ -103,7 +112,7 @@ pub struct SiteOverview {
     /// Set if other sites report that it is running. That is all a site hears of one in another region, and a metered site
     /// of any other, unless the two are connected.
     pub hearsay: Option<SiteHearsay>,
-    /// Set while the site is away.
+    /// Set while the site is not known to be online.
     pub absence: Option<SiteAbsence>,
 }
 
@@ -117,7 +126,7 @@ pub struct SiteHearsay {
     pub lagging: bool,
 }
 
-/// Since when a site is away, and why.
+/// Since when a site is offline, and why.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteAbsence {
     /// When it was lost, in milliseconds since 1970; null if this node did not witness that.
@@ -142,7 +151,35 @@ pub struct RecordLimitWarning {
     pub fix: String,
 }
 
+/// Whether a site is running, as far as the answering site knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SiteState {
+    /// It is connected, its own status is recent, or other sites report that it runs.
+    Online,
+    /// It was lost, or is overdue.
+    Offline,
+    /// Only other sites could report on it, and none has yet.
+    Unknown,
+    /// Its grant has expired.
+    Expired,
+    /// It has left, or was removed or revoked.
+    Removed,
+}
+
 impl SiteOverview {
+    /// The state of the site. Commands, problems and metrics all go by this.
+    pub fn state(&self) -> SiteState {
+        if !self.is_member() {
+            if self.standing == "lapsed" { SiteState::Expired } else { SiteState::Removed }
+        } else if self.here || self.fresh || self.path.is_some() || self.hearsay.is_some() {
+            SiteState::Online
+        } else if self.absence.as_ref().is_some_and(|absence| absence.unreported) {
+            SiteState::Unknown
+        } else {
+            SiteState::Offline
+        }
+    }
+
     /// Whether the site has a valid grant.
     pub fn is_member(&self) -> bool {
         matches!(self.standing.as_str(), "in" | "suspended")
@@ -150,12 +187,17 @@ impl SiteOverview {
 
     /// Whether the site is a member, and nothing says that it can't be reached.
     pub fn may_answer(&self) -> bool {
-        self.is_member() && (!self.is_away() || self.absence.as_ref().is_some_and(|absence| absence.unreported))
+        matches!(self.state(), SiteState::Online | SiteState::Unknown)
     }
 
-    /// Whether the site is a member that is neither connected, nor was seen recently, nor is reported to be running.
-    pub fn is_away(&self) -> bool {
-        self.is_member() && !self.here && !self.fresh && self.path.is_none() && self.hearsay.is_none()
+    /// Whether its state is [`SiteState::Online`].
+    pub fn is_online(&self) -> bool {
+        self.state() == SiteState::Online
+    }
+
+    /// Whether its state is [`SiteState::Offline`].
+    pub fn is_offline(&self) -> bool {
+        self.state() == SiteState::Offline
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 use wire::Received;
 use wire::images::{ImageHolder, ImageHolders};
-use wire::sites::{MeshOverview, SiteOverview, SitePing};
+use wire::sites::{MeshOverview, SiteOverview, SitePing, SiteState};
 
 use crate::Session;
 use crate::connection::Connection;
@@ -14,16 +14,15 @@ use crate::failure::{Code, Failure};
 use crate::plain::line;
 use crate::transport::{API, artifact_sites, segment};
 use crate::typed::{Field, listing, or_empty, yes_no};
-use crate::words::{count, day_of, period};
+use crate::words::{count, day_of, moment, period};
 
-const SITES: [Field<SiteOverview>; 9] = [
+const SITES: [Field<SiteOverview>; 8] = [
     ("SITE", |site| site.site.clone()),
-    ("STANDING", |site| site.standing.clone()),
+    ("STATE", state),
     ("AUTHORITY", |site| yes_no(site.authority)),
-    ("SEEN", seen),
     ("PATH", |site| or_empty(site.path.as_ref())),
     ("RECORDS", |site| or_empty(site.status.as_ref().map(|status| status.records))),
-    ("LAG", |site| or_empty(site.status.as_ref().map(|status| period(Duration::from_secs(status.lag))))),
+    ("LAG", |site| or_empty(lag(site).map(|lag| period(Duration::from_secs(lag))))),
     ("LABELS", |site| site.labels.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")),
     ("ERROR", errors),
 ];
@@ -90,12 +89,21 @@ fn ago(seconds: u64) -> String {
     format!("{} ago", period(Duration::from_secs(seconds)))
 }
 
-fn seen(site: &SiteOverview) -> String {
-    if site.here || site.path.is_some() {
-        return "now".into();
-    }
-    let away = if site.is_away() { ", away" } else { "" };
-    or_empty(site.last_seen.map(|seconds| ago(seconds) + away))
+fn state(site: &SiteOverview) -> String {
+    let state = match (site.state(), site.last_contact) {
+        (SiteState::Online, _) => "online".into(),
+        (SiteState::Offline, Some(since)) => format!("offline since {}", moment(since)),
+        (SiteState::Offline, None) => "offline".into(),
+        (SiteState::Unknown, _) => "unknown".into(),
+        (SiteState::Expired, _) => "grant expired".into(),
+        (SiteState::Removed, _) => "removed".into(),
+    };
+    if site.standing == "suspended" { format!("{state}, suspended") } else { state }
+}
+
+/// A node of version 0.3 tells only what the site last reported.
+fn lag(site: &SiteOverview) -> Option<u64> {
+    site.lag.or_else(|| site.status.as_ref().filter(|_| site.fresh).map(|status| status.lag))
 }
 
 fn last_error(site: &SiteOverview) -> String {
@@ -125,8 +133,8 @@ fn glance(mesh: &MeshOverview) -> String {
         let older = mesh.level_held_back_by.join(", ");
         lines.push(format!("mesh level {}, held back by {older} (older version, or not heard from yet)", mesh.level));
     }
-    let others = mesh.sites.iter().filter(|site| site.is_member() && site.fresh && !site.here);
-    if let Some((lag @ 1.., site)) = others.filter_map(|site| Some((site.status.as_ref()?.lag, &site.site))).max() {
+    let others = mesh.sites.iter().filter(|site| site.is_member() && !site.here);
+    if let Some((lag @ 1.., site)) = others.filter_map(|site| Some((lag(site)?, &site.site))).max() {
         lines.push(format!("furthest behind: {site}, {lag} s"));
     }
     for site in &mesh.sites {
@@ -161,14 +169,14 @@ fn glance(mesh: &MeshOverview) -> String {
 fn totals(mesh: &MeshOverview) -> [String; 2] {
     let sites = |is: fn(&SiteOverview) -> bool| mesh.sites.iter().filter(|site| is(site)).count() as u64;
     let members = count(sites(SiteOverview::is_member), "site", "sites");
-    let fresh = sites(|site| site.is_member() && site.fresh);
+    let online = sites(SiteOverview::is_online);
     let (connected, ended) = (sites(|site| site.path.is_some()), sites(|site| site.standing == "ended"));
     let sync = match mesh.agreed {
         Some(seconds) => format!("in sync with another site {seconds} s ago"),
         None => "not in sync with another site since the node started".into(),
     };
     [
-        format!("site {}, {members}, {fresh} seen recently, {connected} connected, {ended} ended", mesh.site),
+        format!("site {}, {members}, {online} online, {connected} connected, {ended} ended", mesh.site),
         format!("{}, {sync}", count(mesh.records, "record", "records")),
     ]
 }
@@ -191,7 +199,7 @@ mod tests {
         mesh["root_is_here"] = json!(true);
         let text = glance(&answer_of(&mesh));
         for piece in [
-            "2 sites, 1 seen recently, 1 connected, 1 ended",
+            "2 sites, 1 online, 1 connected, 1 ended",
             "12 s ago",
             "furthest behind: a, 40 s",
             "a: full",
@@ -215,15 +223,15 @@ mod tests {
 
     #[test]
     fn times_have_units_and_a_site_is_not_behind_itself() {
-        let site = json!({ "site": "b", "standing": "in", "here": false, "fresh": false, "last_seen": 250, "status": { "lag": 28 } });
+        let site = json!({ "site": "b", "standing": "in", "here": false, "fresh": false, "last_contact": 1000, "lag": 250, "status": { "lag": 28 } });
         let shown = listing(&SITES, [&answer_of(&site)]);
-        assert!(shown.contains("4m ago, away") && shown.contains("28s"), "{shown}");
+        assert!(shown.contains("offline since 1970-01-01T00:00:01Z") && shown.contains("4m"), "{shown}");
         let here = json!({ "site": "a", "standing": "in", "here": true, "fresh": true, "status": { "lag": 28 } });
-        assert_eq!(seen(&answer_of(&here)), "now");
-        let notes = ["b is away, seen 4 min ago"];
+        assert_eq!(state(&answer_of(&here)), "online");
+        let notes = ["b is offline, last contact 4 min ago"];
         let mesh = json!({ "site": "a", "takes_part": true, "records": 1, "sites": [here, site], "notes": notes });
         let text = glance(&answer_of(&mesh));
-        assert!(!text.contains("furthest") && text.starts_with(notes[0]), "{text}");
+        assert!(text.contains("furthest behind: b, 250 s") && text.starts_with(notes[0]), "{text}");
     }
 
     #[test]

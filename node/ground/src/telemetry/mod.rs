@@ -12,7 +12,7 @@ mod replication_levels;
 pub mod request_id;
 
 pub use client_totals::ClientTotals;
-pub use mesh_levels::MeshLevels;
+pub use mesh_levels::{MeshLevels, SiteLevels};
 pub use metrics::{Gauges, Metrics, ProxyNumbers, UpstreamNumbers};
 pub use outage_levels::OutageLevels;
 pub use replication_levels::ReplicationLevels;

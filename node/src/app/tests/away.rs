@@ -22,7 +22,7 @@ async fn a_site_that_stopped_is_missed_and_one_that_was_taken_out_says_so() {
     assert_eq!(first.node.site.shown().await.notes, [""; 0]);
     van.stop().await;
     eventually("the van is missed", async || {
-        first.node.site.shown().await.notes.iter().any(|note| note.starts_with("van is away"))
+        first.node.site.shown().await.notes.iter().any(|note| note.starts_with("van is offline"))
     })
     .await;
     assert_eq!(first.node.site.levels().await.fresh, 2);

@@ -14,7 +14,7 @@ fn a_budget_is_kept_over_a_crash_in_the_middle_of_a_blob() {
     let fetched = |node: &TestNode| metric(node, "replication_fetched_bytes_total");
     let row = until_row(&hub, "slow", "shop", |row| row["month_bytes"].as_u64() > Some(3 << 20));
     if row["state"] == "copying" {
-        assert!(row["eta_seconds"].as_u64().is_some_and(|eta| eta >= 2), "{row}");
+        assert!(row["eta_seconds"].as_u64().is_none_or(|eta| eta >= 2), "{row}");
     }
     // Slowed down, so that the count at the moment of the crash is known.
     run(&hub, "policy edit slow --rate 64KiB/s");

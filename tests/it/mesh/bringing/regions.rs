@@ -74,7 +74,8 @@ fn each_region_keeps_two_copies_through_changes_of_its_sites() {
     let gone = busiest.max_by_key(|row| row["wanted"].as_u64()).unwrap()["site"].as_str().unwrap().to_owned();
     sites.get_mut(&*gone).unwrap().stop();
     let rows = wait::until("the stand-ins", SOON, || {
-        let mut rows = settled(&hub, POLICY);
+        let status = run(&hub, "policy status twice --wait --min-sites 5 --timeout 2m");
+        let mut rows = status["policies"][0]["sites"].as_array()?.clone();
         rows.retain(|row| row["state"] != "away");
         let held: u64 = rows.iter().filter_map(|row| row["held"].as_u64()).sum();
         (held == 4 * images.len() as u64 && rows.iter().all(|row| row["site"] != gone)).then_some(rows)

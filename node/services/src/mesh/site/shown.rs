@@ -1,4 +1,6 @@
-//! The mesh as this site sees it, for people, programs and metrics. Owns no state.
+//! The mesh as this site sees it, for people, programs and metrics. See `contacts` for its state.
+
+mod contacts;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,15 +8,16 @@ use std::time::Duration;
 use mesh::member::{RecordLimitState, SitePresence};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::trust::{Handshake, MeshTrust};
-use wire::sites::{MeshOverview, SiteOverview, SiteReport};
+use wire::sites::{MeshOverview, SiteOverview, SiteReport, SiteState};
 
 use super::leaving::has_left;
 use super::ping::word;
 use super::time::SLACK;
 use super::{Site, absence, limits, newest};
-use ground::telemetry::MeshLevels;
+use ground::telemetry::{MeshLevels, SiteLevels};
 
 /// Most sites that are noted by name.
 const NOTED: usize = 10;
@@ -30,25 +33,36 @@ pub fn taken_out(mesh: &MeshOverview) -> Option<String> {
 }
 
 fn note(mesh: &mut MeshOverview) {
-    let away: Vec<&SiteOverview> = mesh.sites.iter().filter(|site| site.is_away()).collect();
-    mesh.notes = match (taken_out(mesh), mesh.cut_off()) {
+    let offline: Vec<&SiteOverview> = mesh.sites.iter().filter(|site| site.is_offline()).collect();
+    let unknown = mesh.sites.iter().filter(|site| site.state() == SiteState::Unknown);
+    let unknown = Some(some(unknown.map(|site| site.site.as_str()))).filter(|names| !names.is_empty());
+    mesh.notes = match (taken_out(mesh), cut_off_note(mesh)) {
         (Some(out), _) => vec![out],
-        (None, Some(seconds)) => vec![format!("this site has reached no other site for {}", period(seconds))],
+        (None, Some(cut_off)) => {
+            vec![cut_off, format!("offline as seen from here: {}", some(offline.iter().map(|site| site.site.as_str())))]
+        }
         (None, None) if mesh.takes_part => {
-            let more = away.len().saturating_sub(NOTED);
-            let line = |site: &&SiteOverview| match site.last_seen {
-                Some(seconds) => format!("{} is away, seen {} ago", site.site, period(seconds)),
-                None => format!("{} is away, not seen since this node started", site.site),
+            let more = offline.len().saturating_sub(NOTED);
+            let line = |site: &&SiteOverview| match site.lag {
+                Some(seconds) => format!("{} is offline, last contact {} ago", site.site, period(seconds)),
+                None => format!("{} is offline, not seen since this node started", site.site),
             };
             let rest =
-                (more > 0).then(|| format!("{more} more {} away", if more == 1 { "site is" } else { "sites are" }));
-            away.iter().take(NOTED).map(line).chain(rest).collect()
+                (more > 0).then(|| format!("{more} more {} offline", if more == 1 { "site is" } else { "sites are" }));
+            let unknown = unknown.map(|names| format!("no news yet of {names}"));
+            offline.iter().take(NOTED).map(line).chain(rest).chain(unknown).collect()
         }
-        (None, None) if away.is_empty() => Vec::new(),
+        (None, None) if offline.is_empty() => Vec::new(),
         (None, None) => {
             vec!["this mesh has other sites, but this node connects to none of them: is mesh.listen set?".into()]
         }
     };
+}
+
+/// Since when this site is cut off, in words that name no site.
+fn cut_off_note(mesh: &MeshOverview) -> Option<String> {
+    let (since, seconds) = (wire::time(mesh.cut_off_since?).to_string(), mesh.cut_off()?);
+    Some(format!("this site has been cut off from all other sites since {since:.19}Z ({})", period(seconds)))
 }
 
 /// Adds the sites that report version 0.2 to those that hold the level back. That version states no level, so a site
@@ -115,6 +129,7 @@ impl Site {
             level: levels.level().0,
             level_held_back_by: with_downgraded(levels.held_back_by(), &sites),
             alone: picture.as_ref().and_then(|picture| Some(picture.alone?.as_secs())),
+            cut_off_since: None,
             refused_by: picture.iter().flat_map(|picture| &picture.refused_by).filter_map(named).collect(),
             notes: Vec::new(),
             root: trust.root().to_string(),
@@ -136,9 +151,23 @@ impl Site {
         {
             (shown.alone, shown.refused_by) = (None, Vec::new());
         } else {
+            self.saved_contacts().await.fill_in(&mut shown, now);
+            shown.cut_off_since = shown.cut_off().map(|seconds| before(now, Duration::from_secs(seconds)));
             note(&mut shown);
         }
         shown
+    }
+
+    /// The reason why this site may not know a project's latest pushes: it is cut off, or sites of the project are offline.
+    pub async fn outage(&self, project: &ScopeId, names_sites: bool) -> Option<String> {
+        let (mesh, roster) = (self.shown().await, self.records.present());
+        let is_of_project = |site: &&SiteOverview| site.node.parse().is_ok_and(|node| roster.may_hold(&node, project));
+        let offline = mesh.sites.iter().filter(|site| site.is_offline()).filter(is_of_project);
+        let offline =
+            Some(some(offline.map(|site| site.site.as_str()))).filter(|names| names_sites && !names.is_empty());
+        let cut_off = cut_off_note(&mesh).map(|note| format!("{note}, and knows of no later push"));
+        let parts: Vec<String> = cut_off.into_iter().chain(offline.map(|names| format!("offline: {names}"))).collect();
+        (!parts.is_empty()).then(|| parts.join("; "))
     }
 
     fn site_shown(
@@ -184,6 +213,8 @@ impl Site {
             labels: grant.labels.clone(),
             grant_ends: grant.not_after.0,
             last_seen: seen.and_then(|seen| Some(seen.seen?.latest()?.0.as_secs())),
+            last_contact: None,
+            lag: None,
             fresh: seen.is_some_and(|seen| seen.fresh),
             path: link.map(|(path, _)| word(path).into()),
             remote: link.and_then(|(_, remote)| remote).map(|remote| remote.to_string()),
@@ -194,9 +225,17 @@ impl Site {
             hearsay: seen.and_then(|seen| absence::hearsay(seen, by_hearsay)),
             absence: None,
         };
-        if shown.is_away() {
+        if shown.is_offline() {
             shown.absence = Some(seen.map(|seen| absence::explained(seen, by_hearsay, now)).unwrap_or_default());
         }
+        let last_seen = if here || link.is_some() { Some(0) } else { shown.last_seen };
+        let lost = shown.absence.as_ref().and_then(|absence| absence.since);
+        shown.last_contact = lost.or(last_seen.map(|seconds| before(now, Duration::from_secs(seconds))));
+        shown.lag = match shown.state() {
+            SiteState::Online => shown.status.as_ref().filter(|_| shown.hearsay.is_none()).map(|status| status.lag),
+            SiteState::Offline | SiteState::Expired => shown.last_contact.map(|at| now.since(at).as_secs()),
+            SiteState::Unknown | SiteState::Removed => None,
+        };
         Some(shown)
     }
 
@@ -204,16 +243,22 @@ impl Site {
     pub async fn levels(&self) -> MeshLevels {
         let shown = self.shown().await;
         let count = |is: &dyn Fn(&SiteOverview) -> bool| shown.sites.iter().filter(|site| is(site)).count() as u64;
-        let lags = shown.sites.iter().filter(|site| site.fresh && !site.here).filter_map(|site| site.status.as_ref());
+        let site = |site: &SiteOverview| SiteLevels {
+            site: site.site.clone(),
+            is_online: site.is_online(),
+            is_offline: site.is_offline(),
+            last_contact: site.last_contact.map_or(0, Timestamp::as_secs),
+        };
         MeshLevels {
             standings: ["in", "suspended", "lapsed", "ended"].map(|word| (word, count(&|site| site.standing == word))),
             links: ["quic", "tcp"].map(|word| (word, count(&|site| site.path.as_deref() == Some(word)))),
             limited: ["near", "slowed", "full"]
                 .map(|word| (word, count(&|site| site.record_limit.as_ref().is_some_and(|limit| limit.state == word)))),
-            fresh: count(&|site| site.fresh),
+            sites: shown.sites.iter().filter(|site| site.state() != SiteState::Removed).map(site).collect(),
+            fresh: count(&SiteOverview::is_online),
             records: shown.records,
-            agreed: shown.agreed,
-            worst_lag: lags.map(|status| status.lag).max().unwrap_or(0),
+            lag: shown.agreed.or(shown.alone.filter(|_| shown.has_other_sites())).unwrap_or(0),
+            worst_lag: shown.sites.iter().filter(|site| !site.here).filter_map(|site| site.lag).max().unwrap_or(0),
             blamed: shown
                 .sites
                 .iter()
@@ -240,6 +285,8 @@ mod tests {
             labels: BTreeMap::new(),
             grant_ends: 0,
             last_seen,
+            last_contact: None,
+            lag: last_seen,
             fresh: last_seen == Some(0),
             path: None,
             remote: None,
@@ -268,6 +315,7 @@ mod tests {
             ca: None,
             https: None,
             alone,
+            cut_off_since: alone.map(|_| Timestamp(0)),
             refused_by: refused_by.iter().map(ToString::to_string).collect(),
             notes: Vec::new(),
             sites,
@@ -289,17 +337,21 @@ mod tests {
     #[test]
     fn what_an_operator_should_know_is_noted() {
         let sites = || vec![site("gone", None), site("here", Some(0)), site("hub", Some(0)), site("shop", Some(250))];
-        assert_eq!(notes(None, &[], sites()), ["shop is away, seen 4 min ago"]);
-        assert_eq!(notes(Some(400), &[], sites()), ["this site has reached no other site for 6 min"]);
+        assert_eq!(notes(None, &[], sites()), ["shop is offline, last contact 4 min ago"]);
+        let cut_off = notes(Some(400), &[], sites());
+        assert!(cut_off[0].contains("cut off from all other sites since 1970") && cut_off[0].ends_with("(6 min)"));
+        assert_eq!(cut_off[1], "offline as seen from here: shop");
+        let absence = Some(wire::sites::SiteAbsence { unreported: true, ..Default::default() });
+        assert_eq!(notes(None, &[], vec![SiteOverview { absence, ..site("far", None) }]), ["no news yet of far"]);
         let out = notes(Some(5), &["hub"], sites());
         assert!(
             out.len() == 1 && out[0].starts_with("this site was removed from the mesh and is refused by hub"),
             "{out:?}"
         );
         // One that lets it in no more while others do: whoever is right, it is not out.
-        assert_eq!(notes(None, &["hub"], sites()), ["shop is away, seen 4 min ago"]);
+        assert_eq!(notes(None, &["hub"], sites()), ["shop is offline, last contact 4 min ago"]);
         assert_eq!(notes(Some(400), &[], vec![site("here", Some(0)), site("gone", None)]), [""; 0]);
         let many = notes(None, &[], (0..30).map(|n| site(&format!("van-{n}"), None)).collect());
-        assert_eq!((many.len(), many[10].as_str()), (11, "20 more sites are away"));
+        assert_eq!((many.len(), many[10].as_str()), (11, "20 more sites are offline"));
     }
 }

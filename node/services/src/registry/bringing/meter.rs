@@ -38,6 +38,9 @@ const MOVING: Duration = Duration::from_secs(2);
 /// The speed is measured over one to two such periods.
 const SPEED_PERIOD: Duration = Duration::from_secs(15);
 
+/// Fewer bytes than this measure no speed: a manifest arrives long before the first range of a layer.
+const SPEED_SAMPLE: u64 = 64 << 10;
+
 /// What is stored.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Ledger {
@@ -279,8 +282,8 @@ impl PolicyMeter {
         let (since, before) = readings.samples[0];
         let millis = u64::try_from(now.saturating_sub(since).as_millis()).ok().filter(|millis| *millis >= 1000);
         let arrived = readings.arrived.filter(|(last, _)| now < *last + SPEED_PERIOD);
-        let measured = arrived.zip(millis).map(|((_, total), millis)| (total - before).saturating_mul(1000) / millis);
-        measured.filter(|speed| *speed > 0).into_iter().chain(rate).min()
+        let bytes = arrived.map(|(_, total)| total - before).filter(|bytes| *bytes >= SPEED_SAMPLE)?;
+        Some((bytes.saturating_mul(1000) / millis?).clamp(1, rate.unwrap_or(u64::MAX)))
     }
 }
 
@@ -305,6 +308,18 @@ mod tests {
             }
         }
         (taken, locked(&meter.readings).stored)
+    }
+
+    #[test]
+    fn no_speed_is_known_before_layers_have_moved() {
+        let clock = Arc::new(Stepped::default());
+        let policy = PlacementPolicy { rate: 5_000_000, ..PlacementPolicy::default() };
+        let meter = PolicyMeter::new((None, 1), &policy, None, Arc::<Stepped>::clone(&clock));
+        for (bytes, speed) in [(500, None), (700, None), (2_999_300, Some(1_000_000))] {
+            meter.arrived(bytes);
+            clock.step(Duration::from_secs(1));
+            assert_eq!(meter.speed(), speed);
+        }
     }
 
     #[test]

@@ -3,15 +3,17 @@
 //! One task follows records, policies and the roster (`follow`), and compares wanted with held for each repository that
 //! changed (`compare`). The result is on the `board`. While a policy has work, a job (`run`) takes images from the board and
 //! fetches them (`image`), within the policy's `windows` and its rate and budget (`meter`). `status` reports on this site,
-//! and `sites` asks the others.
+//! and `sites` asks the others, whose answers `last_known` keeps.
 //!
-//! Only the month's bytes and the last start by hand are stored. All else is worked out again after a restart.
+//! Only those answers, the month's bytes and the last start by hand are stored. All else is worked out again after a
+//! restart.
 
 mod board;
 mod changes;
 mod compare;
 mod follow;
 mod image;
+mod last_known;
 mod meter;
 mod pulled;
 mod run;
@@ -30,6 +32,7 @@ use protocol::{Digest, RepositoryName};
 use tokio::sync::{Notify, watch};
 
 use super::Registry;
+pub(super) use last_known::LastReports;
 pub(super) use run::ReplicateJob;
 pub use sites::StatusQuery;
 pub use windows::Windows;

@@ -1,4 +1,4 @@
-//! The progress of policies at all sites. Each site is asked, and only when somebody looks. No state.
+//! The progress of policies at all sites. Each site is asked when somebody looks, and by an authority after a change.
 //!
 //! A site answers only about scopes that the asking site may hold. With each policy it sends a fingerprint of what it knows,
 //! so an answer that predates a push or an edit is recognised.
@@ -24,6 +24,7 @@ use storage::meta::Operation;
 use tokio::sync::mpsc;
 use wire::replication_status::{PolicyAtSite, PolicyStatus, ReplicationState as State, ReplicationStatus};
 
+use super::last_known::LastReport;
 use super::status::MAX_LAGGING;
 use super::{PolicyKey, locked};
 use crate::mesh::services::{PLACEMENT_HEAD, PlacementReports};
@@ -47,6 +48,9 @@ const MAX_REPORT: usize = 16 * 1024;
 /// How often, and how far apart, a site looks for a policy that it is to start and has not received yet.
 const LOOKS: usize = 15;
 const LOOK: Duration = Duration::from_millis(200);
+
+/// The least time between two rounds that nobody asked for. In a large mesh it is a second for each site.
+const COLLECT: Duration = Duration::from_secs(30);
 
 /// Which policies a status is about, and who is asked.
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,6 +77,15 @@ struct Report {
     /// `None` if the site does not know the policy, or has not evaluated its latest changes.
     basis: Option<u64>,
     figures: PolicyAtSite,
+}
+
+/// The sites that a round asks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Asked {
+    All,
+    Unmetered,
+    /// Of the unmetered ones that are online, those whose last report is out of date.
+    Outdated,
 }
 
 /// The reports of a site, or why there are none.
@@ -107,7 +120,22 @@ impl Registry {
         if query.policy.is_some() && policies.is_empty() {
             return None;
         }
-        Some(Box::pin(self.ask_sites(policies, None, query.metered, turn)).await)
+        let asked = if query.metered { Asked::All } else { Asked::Unmetered };
+        Some(Box::pin(self.ask_sites(policies, None, asked, Some(turn))).await)
+    }
+
+    /// At an authority, keeps the last reports of the sites current for as long as it is polled. So there are figures for
+    /// a site that goes offline, even if nobody looked before. Nothing is sent while all sites are complete.
+    pub async fn collect_site_reports(&self) {
+        loop {
+            let sites = self.mesh.records().present().count();
+            self.clock.sleep(COLLECT.max(Duration::from_secs(sites as u64))).await;
+            let policies = self.policies_named(None, None);
+            let is_authority = self.mesh.records().present().administers(&self.store.meta().author());
+            if sites > 1 && is_authority && !policies.is_empty() {
+                Box::pin(self.ask_sites(policies, None, Asked::Outdated, None)).await;
+            }
+        }
     }
 
     /// Starts a policy at its sites now: at all that answer if this site is an authority, else here. `None`: no such policy.
@@ -124,15 +152,15 @@ impl Registry {
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, "job/replicate".to_owned());
         let details = json!({ "action": "run", "parameters": { "policy": name, "project": project } });
         self.note(permit.actor(), request, AuditEvent { after: Some(details), ..event });
-        Some(Box::pin(self.ask_sites(policies, Some(self.now()), true, turn)).await)
+        Some(Box::pin(self.ask_sites(policies, Some(self.now()), Asked::All, Some(turn))).await)
     }
 
     async fn ask_sites(
         &self,
         mut policies: Vec<(PolicyKey, Option<String>, PlacementRule)>,
         start: Option<Timestamp>,
-        metered: bool,
-        turn: WorkSlot,
+        asked: Asked,
+        turn: Option<WorkSlot>,
     ) -> ReplicationStatus {
         policies.sort_by(|one, other| (&one.1, &one.2.policy().name).cmp(&(&other.1, &other.2.policy().name)));
         let (view, roster) = (self.placement_view().await, self.mesh.records().present());
@@ -145,7 +173,7 @@ impl Registry {
         let shown = self.mesh.shown().await.sites;
         let shown: BTreeMap<NodeKey, _> =
             shown.iter().filter_map(|site| Some((site.node.parse().ok()?, site))).collect();
-        let is_caught_up = self.catch_up().await;
+        let (began, is_caught_up) = (self.now(), self.catch_up().await);
         for site in view.sites() {
             let own = policies.iter().filter(|(key, _, rule)| selects(site, key, rule));
             let question = Question { policies: own.map(|(key, _, it)| (*key, it.policy().updated)).collect(), start };
@@ -157,24 +185,55 @@ impl Registry {
                     answers.insert(me, Ok(question.policies.iter().map(|(key, _)| *key).zip(reports).collect()));
                 }
                 Some(seen) if !seen.may_answer() => drop(answers.insert(site.key, Err(State::Away))),
-                Some(seen) if seen.metered && !metered => drop(answers.insert(site.key, Err(State::NotAsked))),
+                Some(seen) if seen.metered && asked != Asked::All || !seen.is_online() && asked == Asked::Outdated => {
+                    answers.insert(site.key, Err(State::NotAsked));
+                }
                 Some(_) | None => questions.push_back((site.key, question)),
             }
         }
         let bases = self.bases(&policies, &questions, &may_hold);
+        let mut last =
+            self.last_reports(questions.iter().map(|(site, _)| *site).chain(answers.keys().copied()).collect()).await;
+        if asked == Asked::Outdated {
+            questions.retain(|(site, question)| {
+                !question
+                    .policies
+                    .iter()
+                    .all(|(key, _)| last.is_up_to_date(site, key, bases.get(&(*site, *key)), began))
+            });
+        }
         answers.extend(self.ask_all(questions, turn).await);
+        for (site, answer) in answers.iter().filter(|(site, _)| **site != me && is_caught_up) {
+            for (key, _, rule) in &policies {
+                if let Some(Report { basis: Some(basis), figures }) = answer.as_ref().ok().and_then(|all| all.get(key))
+                    && bases.get(&(*site, *key)) == Some(basis)
+                {
+                    last.insert(*site, *key, LastReport::new(rule.policy(), began, *basis, figures));
+                }
+            }
+        }
+        self.save_reports(&view, &last).await;
+        let is_silent = |site: &&PlacedSite| match answers.get(&site.key) {
+            Some(Err(State::Away | State::Silent)) => true,
+            Some(_) => false,
+            None => policies.iter().any(|(key, _, rule)| selects(site, key, rule)),
+        };
+        let lost = |site: &PlacedSite| (site.key, shown.get(&site.key).and_then(|it| it.absence.as_ref()?.since));
+        let silent = view.sites().iter().filter(|_| asked != Asked::Outdated).filter(is_silent).map(lost).collect();
+        let last_known = Box::pin(self.last_known_figures(&view, &policies, &silent, &last)).await;
         let status = |(key, project, rule): (PolicyKey, Option<String>, PlacementRule)| {
             let row = |site: &PlacedSite| {
+                let known = || last_known.get(&(site.key, key)).cloned().unwrap_or_default();
                 let figures = match answers.get(&site.key).map(|answer| answer.as_ref().map(|all| all.get(&key))) {
                     Some(Ok(Some(Report { basis, figures }))) => {
                         let agrees = site.key == me || basis.as_ref() == bases.get(&(site.key, key));
                         let current = is_caught_up && basis.is_some() && agrees;
                         let is_doubtful = !current && figures.state == State::Complete;
                         let state = if is_doubtful { State::CatchingUp } else { figures.state };
-                        PolicyAtSite { current, state, ..figures.clone() }
+                        PolicyAtSite { current, state, as_of: None, ..figures.clone() }
                     }
-                    Some(Err(state)) => PolicyAtSite { state: *state, ..PolicyAtSite::default() },
-                    Some(Ok(None)) | None => PolicyAtSite::default(),
+                    Some(Err(state)) => PolicyAtSite { state: *state, ..known() },
+                    Some(Ok(None)) | None => known(),
                 };
                 PolicyAtSite { site: site.name.clone(), region: site.region().to_owned(), ..figures }
             };
@@ -211,7 +270,11 @@ impl Registry {
         bases
     }
 
-    async fn ask_all(&self, questions: VecDeque<(NodeKey, Question)>, turn: WorkSlot) -> Vec<(NodeKey, Answer)> {
+    async fn ask_all(
+        &self,
+        questions: VecDeque<(NodeKey, Question)>,
+        turn: Option<WorkSlot>,
+    ) -> Vec<(NodeKey, Answer)> {
         let (tell, mut told) = mpsc::channel(AT_ONCE);
         let (tasks, until) = (questions.len().min(AT_ONCE), self.clock.monotonic() + ROUND);
         let shared = Arc::new((Mutex::new(questions), turn));

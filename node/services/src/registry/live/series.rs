@@ -105,7 +105,7 @@ impl Registry {
         let step = self.now().as_secs().saturating_sub(LATE) / STEP.as_secs();
         let Ok(status) = self.upkeep.status().await else { return };
         let sites = self.mesh.shown().await.sites;
-        let lags = sites.iter().filter(|site| site.fresh).filter_map(|site| Some(site.status.as_ref()?.lag));
+        let lags = sites.iter().filter_map(|site| site.lag);
         let (clients, caches) = (metrics.client_totals(), self.mirror.totals());
         let figures = [
             clients.pulls,
@@ -121,7 +121,7 @@ impl Registry {
             status.counts.bytes,
             status.disk.available,
             lags.max().unwrap_or(0),
-            sites.iter().filter(|site| site.is_away()).count() as u64,
+            sites.iter().filter(|site| site.is_offline()).count() as u64,
         ];
         self.live.series.samples().take(figures, step, self.clock.monotonic());
         self.announce(ChangeTopic::Node);

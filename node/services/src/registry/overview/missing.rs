@@ -15,7 +15,7 @@ use super::newest::{NewestImages, TaggedImage};
 use super::problem::sentence;
 use super::sites::out_of_sync_since;
 use crate::mesh::{MeshError, before, period};
-use crate::policy::AdminPermit;
+use crate::policy::{AdminPermit, ProjectPermit};
 use crate::registry::holders::{ANSWER, Lack, Parts, has_parts};
 use crate::registry::{InternalFault, Registry};
 
@@ -37,7 +37,12 @@ impl Registry {
         site.map_or(Ok(self.store.meta().author()), |site| self.mesh.node_of(&self.mesh.records().trust(), site))
     }
 
-    /// Which of these images a site lacks. It is asked, unless it is away.
+    /// See [`crate::mesh::Site::outage`].
+    pub async fn outage(&self, permit: &ProjectPermit, names_sites: bool) -> Option<String> {
+        self.mesh.outage(&permit.project().scope, names_sites).await
+    }
+
+    /// Which of these images a site lacks. It is asked, unless it is offline.
     ///
     /// # Errors
     /// [`InternalFault`].
@@ -152,10 +157,10 @@ pub(super) fn without_answer(pushed: Timestamp, site: &SiteOverview, now: Timest
     let gone_by = absence.since.or(last_seen.map(|seen| seen.plus(UNSEEN)));
     match absence.since.or(last_seen).map(|since| period(now.since(since).as_secs())) {
         Some(away) if gone_by.is_some_and(|gone| gone < pushed) => {
-            (MissingState::NotReceived, format!("The site has been away for {away}, since before this push."))
+            (MissingState::NotReceived, format!("The site has been offline for {away}, since before this push."))
         }
         Some(away) => {
-            (MissingState::Unknown, format!("The site has been away for {away}, and may have fetched it before."))
+            (MissingState::Unknown, format!("The site has been offline for {away}, and may have fetched it before."))
         }
         None => (MissingState::Unknown, "The site has not been seen since this node started.".into()),
     }

@@ -1,4 +1,4 @@
-//! The problems of the mesh and its sites: who is away or behind, and why. Pure.
+//! The problems of the mesh and its sites: who is offline or behind, and why. Pure.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use protocol::Timestamp;
 use wire::node::NodeStatus;
 use wire::overview::ProblemSeverity::{Error, Notice, Warning};
 use wire::overview::{LinkPath, MeshLink, ProblemKind as Kind, rules};
-use wire::sites::{MeshOverview, SiteOverview};
+use wire::sites::{MeshOverview, SiteOverview, SiteState};
 
 use super::here;
 use super::problem::{MAX_OF_KIND, Problem, counted};
@@ -17,9 +17,6 @@ const MAX_LAG: u64 = 600;
 
 /// The same where reconciliation depends on metered sites, which start one about every ten minutes.
 const MAX_METERED_LAG: u64 = 1800;
-
-/// Seconds after its start in which a node does not miss sites that it has not heard of yet.
-const STARTING: u64 = 15;
 
 /// Seconds after its start by which a node has had reports on all running sites.
 const REPORTS_ARRIVE: u64 = 3 * 3600;
@@ -69,7 +66,7 @@ pub(super) fn problems(facts: &SiteFacts<'_>) -> Vec<Problem> {
     // Without a connection, what is known about the others may be out of date.
     for site in mesh.sites.iter().filter(|site| site.standing != "ended" && (site.here || mesh.alone.is_none())) {
         let mut of_site = by_records(site, facts);
-        if site.is_member() && !site.is_away() {
+        if site.is_online() {
             of_site.extend(reported(site));
             of_site.extend(lagging(site, facts));
         }
@@ -93,16 +90,14 @@ pub(super) fn problems(facts: &SiteFacts<'_>) -> Vec<Problem> {
     found
 }
 
-/// The sites that are away; or, if this site has lost them all without notice, that it is cut off.
+/// The sites that are offline; or, if this site has lost them all without notice, that it is cut off.
 fn absent(facts: &SiteFacts<'_>) -> Vec<Problem> {
-    let SiteFacts { mesh, status, now, .. } = *facts;
-    let is_missed = |site: &&SiteOverview| {
-        site.is_away() && !site.may_answer() && (site.last_seen.is_some() || status.uptime_seconds >= STARTING)
-    };
+    let SiteFacts { mesh, now, .. } = *facts;
     let has_shut_down = |site: &&SiteOverview| site.absence.as_ref().is_some_and(|absence| absence.shut_down);
-    let (mut listed, unexplained): (Vec<_>, Vec<_>) = mesh.sites.iter().filter(is_missed).partition(has_shut_down);
+    let (mut listed, unexplained): (Vec<_>, Vec<_>) =
+        mesh.sites.iter().filter(|site| site.is_offline()).partition(has_shut_down);
     let mut found = Vec::new();
-    if mesh.alone.is_some() && unexplained.len() > 1 {
+    if mesh.cut_off().is_some() && unexplained.len() > 1 {
         found.extend(mesh.cut_off().map(|seconds| {
             let summary = format!("{} is cut off: it reaches none of the other sites.", mesh.site);
             let advice = "Check this site's network, firewall and uplink. It keeps serving what it holds, and catches up \
@@ -122,16 +117,16 @@ fn absent(facts: &SiteFacts<'_>) -> Vec<Problem> {
             is_shared.then(|| format!("All of them have the label {label}={value}"))
         });
         let advice = "Look for a network or a power supply that they share.";
-        let problem = Problem::new(Kind::SiteAway, Warning, format!("{} sites are away.", listed.len()), advice);
+        let problem = Problem::new(Kind::SiteAway, Warning, format!("{} sites are offline.", listed.len()), advice);
         found.push(problem.because(shared).command("portolan mesh sites"));
     }
-    found.extend(listed.into_iter().map(|site| away(site, facts)));
+    found.extend(listed.into_iter().map(|site| offline(site, facts)));
     found
 }
 
 /// The sites on which only others can report, and have not yet.
 fn unreported(facts: &SiteFacts<'_>) -> Option<Problem> {
-    let sites = facts.mesh.sites.iter().filter(|site| site.is_away() && site.may_answer());
+    let sites = facts.mesh.sites.iter().filter(|site| site.state() == SiteState::Unknown);
     let names: Vec<&str> = sites.map(|site| site.site.as_str()).collect();
     let severity = if facts.status.uptime_seconds < REPORTS_ARRIVE { Notice } else { Warning };
     let summary = format!("There is no news yet of {}.", counted(names.len(), "site", "sites"));
@@ -141,7 +136,7 @@ fn unreported(facts: &SiteFacts<'_>) -> Option<Problem> {
     Some(problem.command_for("portolan mesh ping", names.first()?))
 }
 
-fn away(site: &SiteOverview, facts: &SiteFacts<'_>) -> Problem {
+fn offline(site: &SiteOverview, facts: &SiteFacts<'_>) -> Problem {
     let (name, absence) = (&site.site, site.absence.clone().unwrap_or_default());
     let advice = if absence.shut_down {
         "Start its node again; it catches up by itself. If the site is gone for good, retire it."
@@ -151,9 +146,9 @@ fn away(site: &SiteOverview, facts: &SiteFacts<'_>) -> Problem {
     let unseen = site.last_seen.is_none().then_some("It has not been seen since this node started");
     let last_error = site.status.as_ref().map(|status| &status.last_error).filter(|error| !error.is_empty());
     let doubt = facts.mesh.alone.is_some() && !absence.shut_down;
-    Problem::new(Kind::SiteAway, Warning, format!("{name} is away and receives no changes."), advice)
+    Problem::new(Kind::SiteAway, Warning, format!("{name} is offline and receives no changes."), advice)
         .at(name)
-        .since(absence.since.or(site.last_seen.map(|seconds| ago(facts.now, seconds))))
+        .since(site.last_contact)
         .because(unseen)
         .because(absence.cause)
         .because(last_error.map(|error| format!("Its last status said: {error}")))
@@ -230,7 +225,7 @@ pub(super) fn out_of_sync_since(site: &SiteOverview, mesh: &MeshOverview, now: T
 }
 
 fn max_lag(site: &SiteOverview, mesh: &MeshOverview) -> u64 {
-    let mut others = mesh.sites.iter().filter(|other| other.is_member() && !other.is_away() && other.node != site.node);
+    let mut others = mesh.sites.iter().filter(|other| other.is_online() && other.node != site.node);
     if site.metered || others.all(|other| other.metered) { MAX_METERED_LAG } else { MAX_LAG }
 }
 

@@ -37,7 +37,7 @@ fn running(name: &str) -> SiteOverview {
 fn lost(name: &str, shut_down: bool) -> SiteOverview {
     let absence =
         Some(SiteAbsence { since: Some(ago(90)), shut_down, unreported: false, cause: Some("The link broke.".into()) });
-    SiteOverview { fresh: false, last_seen: Some(200), absence, ..running(name) }
+    SiteOverview { fresh: false, last_seen: Some(200), last_contact: Some(ago(90)), absence, ..running(name) }
 }
 
 fn reporting(change: impl FnOnce(&mut SiteReport)) -> SiteOverview {
@@ -68,7 +68,7 @@ fn a_site_that_is_cut_off_says_so_once() {
     let cut_off = found(Some(80), shops(), &[]).problems;
     assert_eq!(kinds(&cut_off), [Kind::CutOff]);
     assert_eq!((cut_off[0].severity, cut_off[0].since), (Error, Some(ago(80))));
-    assert_eq!(found(Some(3), shops(), &[]).problems, []);
+    assert_eq!(found(Some(3), shops(), &[]).problems[0].summary, "400 sites are offline.");
     // Sites that said goodbye are no sign of a fault here, and neither is a single one.
     let three = found(Some(80), [lost("a", true), lost("b", true), lost("c", false)], &[]).problems;
     assert_eq!(kinds(&three), [Kind::SiteAway; 3]);
@@ -81,7 +81,7 @@ fn many_absent_sites_are_summed_up_and_hide_no_other_problem() {
     let shops = (0..400).map(|number| SiteOverview { labels: labels(), ..lost(&format!("shop-{number}"), false) });
     let MeshProblems { problems, more } = found(None, shops.chain([reporting(|it| it.clock_ahead = 60)]), &[]);
     assert_eq!((problems.len(), more), (MAX_OF_KIND + 1, 401 - MAX_OF_KIND as u64));
-    assert_eq!(problems[0].summary, "400 sites are away.");
+    assert_eq!(problems[0].summary, "400 sites are offline.");
     assert!(problems[0].cause.as_ref().unwrap().contains("region=north"));
     assert_eq!((problems[1].since, problems[MAX_OF_KIND].kind), (Some(ago(90)), Kind::Clock));
 }

@@ -13,6 +13,7 @@ use super::ledger::{PartId, PartLedger, platforms_of};
 use super::{PlacementView, SHOWN_TAGS};
 use crate::directory::{DirectoryError, ProjectEntry};
 use crate::policy::AdminPermit;
+use crate::registry::bringing::LastReports;
 use crate::registry::{Registry, ShelfError};
 
 /// Rows of a page: by default, and at most.
@@ -55,6 +56,7 @@ struct MatrixPage<'a> {
     query: MatrixQuery<'a>,
     sites: Vec<&'a PlacedSite>,
     ledger: PartLedger,
+    reports: LastReports,
     /// Each row with the parts of each cell; none where the site may not hold the project.
     rows: Vec<(MatrixImage, Vec<Option<Vec<PartId>>>)>,
     /// The cursor after the last row.
@@ -122,6 +124,9 @@ impl MatrixPage<'_> {
                     depends_on_pulls: !rules.is_empty() && rules.iter().all(|rule| rule.depends_on_pulls()),
                     forbidden: !invited.contains(&site.key) || residency.forbidding(site.region()).is_some(),
                     held: HeldState::Lacks,
+                    last_known: rules
+                        .iter()
+                        .find_map(|rule| self.reports.copy(&site.key, (view, project.scope, *rule), name, image)),
                 });
             }
             let row = MatrixImage {
@@ -181,9 +186,17 @@ impl Registry {
             PlacementPolicy { sites: query.site.into_iter().map(str::to_owned).collect(), ..Default::default() };
         let selector = PlacementRule::parse(&selector).map_err(|error| DirectoryError::Invalid(error.to_string()))?;
         let selected: Vec<_> = view.sites().iter().filter(|site| selector.selects_site(site)).collect();
-        let sites = selected.iter().copied().skip(query.site_offset).take(COLUMNS).collect();
-        let mut page =
-            MatrixPage { view: &view, query, sites, ledger: PartLedger::default(), rows: Vec::new(), last: None };
+        let sites: Vec<_> = selected.iter().copied().skip(query.site_offset).take(COLUMNS).collect();
+        let reports = self.last_reports(sites.iter().map(|site| site.key).collect()).await;
+        let mut page = MatrixPage {
+            view: &view,
+            query,
+            sites,
+            ledger: PartLedger::default(),
+            reports,
+            rows: Vec::new(),
+            last: None,
+        };
         let has_more = page.fill(self).await?;
         let MatrixPage { sites, ledger, rows, last, .. } = page;
         let question = |key: &NodeKey| {
@@ -195,6 +208,7 @@ impl Registry {
         for (mut row, parts) in rows {
             for ((cell, parts), site) in row.cells.iter_mut().zip(parts).zip(&sites) {
                 cell.held = parts.map_or(HeldState::Lacks, |parts| ledger.state(&parts, held.get(&site.key)));
+                cell.last_known = cell.last_known.filter(|_| cell.held == HeldState::Away);
             }
             images.push(row);
         }

@@ -56,6 +56,12 @@ fn with_failures(ask: &Ask<'_>, then: &str, failures: &[(String, String)]) -> St
 
 pub(in crate::http::api) async fn why(ask: &Ask<'_>) -> Result<Response, Error> {
     let permit = ask.project()?;
+    let outage = Box::pin(ask.call.registry().outage(permit, ask.logged_in().is_ok())).await;
+    Box::pin(explain(ask, outage.clone())).await.map_err(|error| error.absent_because(outage))
+}
+
+async fn explain(ask: &Ask<'_>, outage: Option<String>) -> Result<Response, Error> {
+    let permit = ask.project()?;
     let (repository, reference) = image(ask, permit)?;
     let Reference::Tag(tag) = reference else {
         return Err(error::bad_request("the content of a digest never changes: ask about a tag"));
@@ -106,5 +112,6 @@ pub(in crate::http::api) async fn why(ask: &Ask<'_>) -> Result<Response, Error> 
         is_whole: local.is_whole,
         fallback: local.fallback,
         then,
+        outage,
     })
 }

@@ -20,8 +20,8 @@ export const isAway = (site: Site) => isMember(site) && !!site.absence && !site.
 /** Seconds since a site is known to have been in sync with another. */
 export function lagOf(site: Site, mesh: Mesh): number | undefined {
   if (site.here) return mesh.agreed ?? undefined;
-  if (!site.status || !isMember(site)) return undefined;
-  return site.status.lag + (isAway(site) ? (site.status.age ?? 0) : 0);
+  // A site of version 0.3 tells only what the other last reported.
+  return site.lag ?? (site.fresh ? site.status?.lag : undefined);
 }
 
 export interface JudgedSite extends Site {

@@ -5,7 +5,7 @@
   import { artifactLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
   import { address, changedLink, setQuery } from '@/frame/router.svelte';
-  import { Card, Empty, Field, Load, Status, Table } from '@/parts';
+  import { Card, Empty, Field, Load, Status, Table, Time } from '@/parts';
   import words from '@text/replication';
   import { imageName } from './policies';
   import WhyHeld from './WhyHeld.svelte';
@@ -18,6 +18,8 @@
     missing: 'warning',
     onPull: 'info',
     unknown: 'warning',
+    wasHeld: 'neutral',
+    unconfirmed: 'warning',
     forbidden: undefined,
     misplaced: 'error',
     unwanted: undefined,
@@ -38,9 +40,11 @@
   const filters = $state({ repository: address.value('repository'), sites: address.value('sites') });
   let asked = $state<{ image: Api['MatrixImage']; site: string }>();
 
-  function kindOf({ wanted_by, depends_on_pulls, forbidden, held }: Api['MatrixCell']): keyof typeof TONES {
+  function kindOf(cell: Api['MatrixCell']): keyof typeof TONES {
+    const { wanted_by, depends_on_pulls, forbidden, held, last_known } = cell;
     if (forbidden) return held === 'whole' || held === 'partly' ? 'misplaced' : 'forbidden';
     if (!wanted_by.length) return held === 'whole' ? 'extra' : 'unwanted';
+    if (last_known) return last_known.held ? 'wasHeld' : 'unconfirmed';
     if (held === 'lacks') return depends_on_pulls ? 'onPull' : 'missing';
     return ({ whole: 'held', partly: 'partly', away: 'unknown' } as const)[held];
   }
@@ -72,12 +76,14 @@
             {#each shown as { site }, index (index)}
               {const kind = $derived(kindOf(image.cells[index]))}
               {const tone = $derived(TONES[kind])}
+              {const last = $derived(image.cells[index].last_known)}
               <td>
                 <button class="cell" aria-haspopup="dialog" onclick={() => (asked = { image, site })}>
                   {#if tone}<Status {tone}>{t.cells[kind]}</Status>{:else}<span class="muted">
                       {t.cells[kind]}
                     </span>{/if}
                 </button>
+                {#if last}<div class="muted small">{words.progress.lastReport} <Time at={last.as_of} /></div>{/if}
               </td>
             {/each}
           {/snippet}

@@ -9,7 +9,7 @@
   import common from '@text/frame';
   import words from '@text/replication';
   import { shortened } from '../security/security';
-  import { badness, hasFigures, imageName, policyLink, STATE_TONES } from './policies';
+  import { badness, hasAnswered, hasFigures, imageName, policyLink, STATE_TONES } from './policies';
 
   /** With `onlyLagging`, each row names its policy. */
   let { policies, onlyLagging = false }: { policies: Api['PolicyStatus'][]; onlyLagging?: boolean } = $props();
@@ -43,11 +43,12 @@
     <td>
       <Status tone={STATE_TONES[at.state]}>{words.states[at.state]}</Status>
       {#if at.until}<div class="muted small">{t.continues} <Time at={at.until} /></div>{/if}
+      {#if at.as_of}<div class="muted small">{t.lastReport} <Time at={at.as_of} /></div>{/if}
       {#if at.eta_seconds}<div class="muted small">{t.eta(duration(at.eta_seconds))}</div>{/if}
       {#if at.last_error}<div class="small">{shortened(messageOf(at.last_error))}</div>{/if}
       {#if at.lagging.length}
         <div class="row tight small">
-          <span class="muted">{t.missing}</span>
+          <span class="muted">{hasAnswered(at) ? t.missing : t.unconfirmed}</span>
           {#each at.lagging.slice(0, 3) as { repository, tag, digest }, index (index)}
             <a href={artifactLink(repository, digest)}>{imageName(repository, tag, digest)}</a>
           {/each}

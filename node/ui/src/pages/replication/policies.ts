@@ -33,9 +33,11 @@ export const STATE_TONES = {
 /** The place of a state in that order. */
 export const badness = (state: State = 'silent') => Object.keys(STATE_TONES).indexOf(state);
 
-/** Whether the site told its figures. */
-export const hasFigures = ({ state = 'silent' }: Api['PolicyAtSite']) =>
+/** Whether the site told its figures just now. */
+export const hasAnswered = ({ state = 'silent' }: Api['PolicyAtSite']) =>
   !['away', 'silent', 'old_version', 'not_asked'].includes(state);
+
+export const hasFigures = (at: Api['PolicyAtSite']) => hasAnswered(at) || !!at.as_of;
 
 /** Other sites make progress without an event here. */
 export const PROGRESS: Freshness = { topics: ['replication', 'access'], every: 5_000 };

@@ -25,8 +25,8 @@ export default {
 
   sites: 'Sites reachable',
   ofAll: (part: string, all: string) => `${part} of ${all}`,
-  away: (number: number) => `${counted(number, 'site')} away`,
-  noneAway: 'None away',
+  away: (number: number) => `${counted(number, 'site')} offline`,
+  noneAway: 'None offline',
   alone: 'No other sites yet',
   images: 'Images',
   imagesNote: (tags: number) => counted(tags, 'tag'),

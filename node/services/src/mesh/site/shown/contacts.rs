@@ -1,0 +1,105 @@
+//! The last contact with each offline site, kept over a restart of this node. State: one local value, which is written
+//! only when a site goes offline or comes back.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use protocol::Timestamp;
+use serde::{Deserialize, Serialize};
+use wire::sites::{MeshOverview, SiteOverview};
+
+use crate::mesh::Site;
+
+const ROW: &str = "mesh.contacts";
+
+/// Times are worked out from ages, so they waver. A change below this is not stored.
+const TOLERANCE: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Contacts {
+    /// By node.
+    offline: BTreeMap<String, Timestamp>,
+    cut_off_since: Option<Timestamp>,
+}
+
+impl Contacts {
+    /// Completes what is known of the sites that were not seen since this node started.
+    pub(super) fn fill_in(&self, mesh: &mut MeshOverview, now: Timestamp) {
+        if mesh.sites.iter().all(|site| site.here || site.last_seen.is_none()) {
+            mesh.alone = mesh.alone.map(|alone| self.cut_off_since.map_or(0, |at| now.since(at).as_secs()).max(alone));
+        }
+        for site in mesh.sites.iter_mut().filter(|site| site.last_contact.is_none()) {
+            if let Some((at, absence)) = self.offline.get(&site.node).zip(site.absence.as_mut()) {
+                absence.unreported = false;
+                (site.last_contact, site.lag) = (Some(*at), Some(now.since(*at).as_secs()));
+            }
+        }
+    }
+
+    fn updated(&self, mesh: &MeshOverview) -> Self {
+        let steady = |old: Option<Timestamp>, new: Timestamp| {
+            old.filter(|old| old.since(new).max(new.since(*old)) < TOLERANCE).unwrap_or(new)
+        };
+        let contact = |site: &SiteOverview| {
+            Some((site.node.clone(), steady(self.offline.get(&site.node).copied(), site.last_contact?)))
+        };
+        Self {
+            offline: mesh.sites.iter().filter(|site| site.is_offline()).filter_map(contact).collect(),
+            cut_off_since: mesh.cut_off_since.map(|since| steady(self.cut_off_since, since)),
+        }
+    }
+}
+
+impl Site {
+    pub(super) async fn saved_contacts(&self) -> Contacts {
+        let row = self.store.meta().local(ROW.to_owned()).await.ok().flatten();
+        row.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default()
+    }
+
+    /// Stores and logs which sites went offline or came back since the last call.
+    pub async fn save_contacts(&self) {
+        let (mesh, before) = (self.shown().await, self.saved_contacts().await);
+        let after = before.updated(&mesh);
+        if after == before {
+            return;
+        }
+        if let Err(error) = self.store.meta().put_locals(vec![(ROW.to_owned(), serde_json::to_vec(&after).ok())]).await
+        {
+            return tracing::debug!(%error, "the last contacts with other sites could not be stored");
+        }
+        for site in &mesh.sites {
+            match (before.offline.contains_key(&site.node), after.offline.contains_key(&site.node)) {
+                (false, true) => tracing::warn!(site = site.site, "a site is offline"),
+                (true, false) if site.is_online() => tracing::info!(site = site.site, "a site is online again"),
+                _ => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::sites::SiteAbsence;
+
+    use super::*;
+
+    #[test]
+    fn an_outage_keeps_its_start_over_a_restart_until_a_site_is_seen() {
+        let saved =
+            Contacts { offline: [("hub".into(), Timestamp(5000))].into(), cut_off_since: Some(Timestamp(6000)) };
+        for (last_seen, alone, last_contact) in [(None, 94, 5000), (Some(3), 2, 97_000)] {
+            let hub = SiteOverview {
+                node: "hub".into(),
+                standing: "in".into(),
+                last_seen,
+                last_contact: last_seen.map(|_| Timestamp(97_000)),
+                absence: Some(SiteAbsence { unreported: last_seen.is_none(), ..SiteAbsence::default() }),
+                ..SiteOverview::default()
+            };
+            let mut mesh = MeshOverview { alone: Some(2), sites: vec![hub], ..MeshOverview::default() };
+            saved.fill_in(&mut mesh, Timestamp(100_000));
+            assert_eq!((mesh.alone, mesh.sites[0].last_contact), (Some(alone), Some(Timestamp(last_contact))));
+            assert_eq!(saved.updated(&mesh).offline["hub"], Timestamp(last_contact));
+        }
+    }
+}
