@@ -243,8 +243,6 @@ async fn live(config: &Config, world: &World, untold: &mut Option<String>) -> Re
     let bound = server.bound().clone();
     node.upkeep.listens_on(addresses(&bound));
     node.start_workers(config).await;
-    let registry = node.registry.clone();
-    node.until_stopped("copies of images", async move { registry.follow_copies().await });
     let _exchanges = node.serve_sites();
     let part = Part::take(node.means(config)).await?;
     let server = if config.mesh.https.is_some() { server.with_peers(part.peers()) } else { server };

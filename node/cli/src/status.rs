@@ -90,7 +90,7 @@ fn screen(
     }
     let others = |line: &String| row("mesh", line.clone());
     rows.extend(status.other_sites.iter().map(others));
-    for check in super::scan::checks(status, now) {
+    for check in super::doctor::copies::checks(status, now).into_iter().chain(super::scan::checks(status, now)) {
         rows.push(row(check.name, check.cause));
         rows.extend(check.fix.iter().map(|fix| row("", format!("fix: {fix}"))));
     }

@@ -104,6 +104,7 @@ test('sites are invited, enrolled, labelled, retired and revoked', async ({ page
   await expect(page.getByRole('definition').getByText('metered=true')).toBeVisible();
   await page.getByRole('button', { name: 'Retire' }).click();
   await page.getByLabel('Type van-7 to confirm').fill('van-7');
+  await page.getByLabel('Retire it anyway').check({ timeout: 60_000 });
   await page.getByRole('dialog').getByRole('button', { name: 'Retire' }).click();
   await expect(page.getByText('Removed', { exact: true })).toBeVisible();
 

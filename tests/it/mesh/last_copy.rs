@@ -98,7 +98,7 @@ fn a_running_site_hands_its_last_copies_over_and_an_offline_one_goes_only_by_for
     until_counted(&hub, [1, 0, 3, 0]);
     let doctor = hub.cli(&["doctor"]);
     assert_eq!(doctor.code(), Some(7));
-    for text in [doctor.stdout(), hub.admin().get("/api/v2.0/mesh/problems").text()] {
+    for text in [doctor.stdout(), hub.cli(&["status"]).stdout(), hub.admin().get("/api/v2.0/mesh/problems").text()] {
         assert!(text.contains("1 image has no copy at any site") && text.contains("library/dead:1"), "{text}");
         assert!(!text.contains("only one known copy"), "{text}");
     }

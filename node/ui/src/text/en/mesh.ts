@@ -157,8 +157,6 @@ export default {
 
   retire: 'Retire',
   retireTitle: (site: string) => `Retire ${site}?`,
-  retireText:
-    'For a site that is shut down. It can’t connect again, and what it pushed stays valid. Images that are stored only there can no longer be pulled elsewhere.',
   retired: (site: string) => `${site} is retired.`,
   suspend: 'Suspend',
   suspendTitle: (site: string) => `Suspend ${site}?`,
