@@ -66,7 +66,7 @@ impl Scopes for Snapshot {
     }
 
     fn waiting(&self, scope: &ScopeId) -> Vec<Item> {
-        self.waiting.get(scope).cloned().unwrap_or_default()
+        self.waiting.get(scope).filter(|_| self.scopes.contains_key(scope)).cloned().unwrap_or_default()
     }
 }
 
@@ -183,10 +183,12 @@ impl Meeting {
     }
 
     fn open(&mut self, scopes: Vec<ScopeId>, shelf: &mut Offered<'_>, may: &dyn Fn(&ScopeId) -> bool) -> Vec<Do> {
-        // The other side says what differs; only what both may see is asked about.
-        let scopes: Vec<ScopeId> = scopes.into_iter().filter(|scope| may(scope)).collect();
-        scopes.iter().for_each(|scope| self.snapshot.add(*scope, shelf));
+        // The peer's right may be to a project's name, which this site learns only from the scope's records. So it asks for
+        // each offered scope that it may hold, and shows an empty one to a peer that is not known to have the right.
         let trust = ScopeId::trust(&self.mesh);
+        let is_wanted = |scope: &ScopeId| may(scope) || (may(&trust) && shelf.accepts(scope));
+        let scopes: Vec<ScopeId> = scopes.into_iter().filter(is_wanted).collect();
+        scopes.iter().filter(|scope| may(scope)).for_each(|scope| self.snapshot.add(*scope, shelf));
         let (first, later): (Vec<_>, Vec<_>) = scopes.into_iter().partition(|scope| *scope == trust);
         self.later = later;
         if first.is_empty() {

@@ -116,6 +116,11 @@ impl Rack {
 }
 
 impl Offered<'_> {
+    /// Whether this site may hold the scope, or can't tell before it has the records.
+    pub(super) fn accepts(&self, scope: &ScopeId) -> bool {
+        self.roster.may_hold(&self.roster.me(), scope)
+    }
+
     /// As [`Shelf::roots`].
     pub(super) fn roots(&mut self, may: impl Fn(&ScopeId) -> bool) -> Roots {
         let scopes: Vec<ScopeId> = self.shelf.scopes.iter().copied().filter(may).collect();

@@ -84,3 +84,19 @@ fn a_site_that_has_joined_is_not_ready_before_it_has_the_records() {
     let _node = start();
     wait::until("the start without an uplink", SOON, || (web.get("/readyz").status == 200).then_some(()));
 }
+
+#[test]
+fn a_shop_learns_of_a_project_from_a_shop_that_was_invited_for_its_name() {
+    let mut hub = TestNode::with(setup(None));
+    let [first, mut second] =
+        ["first", "second"].map(|name| TestNode::with(setup(Some(invite(&hub, name, &["--project", "till"])))));
+    wait::until("a link between the shops", SOON, || site(&second, "first").filter(|site| site["path"].is_string()));
+    second.stop();
+    push::project(&hub.admin(), "till", true);
+    let pushed = image(&hub, "till/app", "latest", &["app"]);
+    wait::until("the copy at the first shop", SOON, || pull(&first, "till/app").ok());
+    until_stored(&first, &pushed);
+    hub.stop();
+    second.restart();
+    assert_eq!(wait::until("the project at the second shop", SOON, || pull(&second, "till/app").ok()), pushed.digest);
+}
