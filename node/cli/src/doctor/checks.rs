@@ -409,7 +409,7 @@ fn other_sites(facts: &Facts) -> Check {
     let name = "other sites";
     let Some(mesh) = shared(facts) else { return Check::ok(name, "this is the only site") };
     if mesh.notes.is_empty() {
-        return Check::ok(name, "no site is away");
+        return Check::ok(name, "no site is offline");
     }
     let effect = "pushes are not exchanged with those sites, and layers that only they hold can't be pulled";
     Check::warn(name, mesh.notes.join("; "), effect, "portolan mesh sites, then portolan mesh ping SITE")

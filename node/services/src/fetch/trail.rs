@@ -73,7 +73,7 @@ impl SourceGround {
             Self::Authority => "It is an authority of the mesh".into(),
             Self::Connected => "It is a neighbour that receives the project".into(),
             Self::Present => "It is online and receives the project".into(),
-            Self::Lost => "It receives the project and was away until recently".into(),
+            Self::Lost => "It receives the project and was offline until recently".into(),
             Self::Upstream(0) => "It is the project's first upstream".into(),
             Self::Upstream(place) => format!("It is upstream number {} of the project", place + 1),
         }
@@ -239,7 +239,7 @@ impl TransferRecord {
             SourceReply::Sends => return format!("sent {} bytes", step.sent),
             SourceReply::NotAsked if self.sender.is_some() => "not asked: an earlier source answered",
             SourceReply::NotAsked => "not asked",
-            SourceReply::Away => "not asked: it is away",
+            SourceReply::Away => "not asked: it is offline",
             SourceReply::Suspected => "not asked: it sent invalid data recently, and is asked last",
             SourceReply::Pending if self.sender.is_some() => "asked, but another source answered first",
             SourceReply::Pending if self.end.is_some() => "did not answer in time",

@@ -159,7 +159,10 @@ impl Registry {
         Ok(match (&*holders.complete, &*holders.silent) {
             ([], []) => format!("{missing}, and no site has the complete image"),
             ([], away) => {
-                format!("{missing}, and no site that can be reached has the complete image; away: {}", list(away))
+                format!(
+                    "{missing}, and no site that can be reached has the complete image; no answer from: {}",
+                    list(away)
+                )
             }
             (there, _) => format!("{missing}: available from {}", list(there)),
         })

@@ -74,10 +74,10 @@ impl LastReports {
 
     /// Whether asking the site again would probably bring nothing new.
     pub(super) fn is_up_to_date(&self, site: &NodeKey, key: &PolicyKey, basis: Option<&u64>, now: Timestamp) -> bool {
-        self.get(site, key).filter(|last| Some(&last.basis) == basis).is_some_and(|last| match last.figures.state {
-            State::Complete | State::Disabled => true,
-            State::Copying | State::Queued | State::WaitingForRegion => false,
-            _ => now < last.at.plus(ASK_AGAIN),
+        self.get(site, key).filter(|last| Some(&last.basis) == basis).is_some_and(|last| {
+            let is_final = matches!(last.figures.state, State::Complete | State::Disabled);
+            let is_moving = matches!(last.figures.state, State::Copying | State::Queued | State::WaitingForRegion);
+            is_final || (!is_moving && now < last.at.plus(ASK_AGAIN))
         })
     }
 
