@@ -268,7 +268,7 @@ async fn a_late_list_shows_nothing_of_a_project_made_anew() {
     let manifest = protocol::Reference::Digest(listed.listing.items[0].digest);
     for (permit, expected) in [(&fresh, true), (&permit, false)] {
         let shown = [
-            parts.registry.read_manifest(permit, &manifest, false).await.is_ok(),
+            parts.registry.pull_manifest(permit, (&manifest, false), &"request".into(), |_| Some(())).await.is_ok(),
             parts.registry.tags(permit, None, None).await.is_ok(),
             parts.registry.blob(permit, &blob).await.is_ok(),
             parts.registry.read_blob(permit, &blob).await.is_ok(),
