@@ -322,8 +322,8 @@ impl KindValue for Farewell {
     }
 }
 
-/// A statement about the levels of the node that is the key of its record. A node's own statements count from serial 1.
-/// The authority that admits a node writes serial 0 for it, which holds until the node's first start.
+/// A statement about the levels of a node. Its own statements count from serial 1, and have its key as their record's.
+/// The authority that admits it writes serial 0 under [`LevelStatement::join_key`], which holds until its first start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LevelStatement {
     /// Counts the node's statements; the greatest holds, whatever the clocks say.
@@ -346,10 +346,19 @@ impl LevelStatement {
         Self { serial: 0, reads: reads.min(FormatLevel::CURRENT), wrote: FormatLevel::FIRST }
     }
 
+    /// The record's key for a newcomer: the exclusive or of both node keys. With the newcomer's key alone, its own
+    /// statement would conflict with this one.
+    #[must_use]
+    pub fn join_key(newcomer: &NodeKey, author: &NodeKey) -> NodeKey {
+        let mut key = *newcomer;
+        key.0.iter_mut().zip(author.0).for_each(|(byte, other)| *byte ^= other);
+        key
+    }
+
     /// The newcomer that this statement is about; `None` if it is about its author.
     pub(super) fn newcomer(&self, record: &Record) -> Option<NodeKey> {
         let key = record.body().filter(|_| self.serial == 0)?.key.as_bytes().try_into().ok()?;
-        Some(NodeKey(key))
+        Some(Self::join_key(&NodeKey(key), &record.author()))
     }
 }
 

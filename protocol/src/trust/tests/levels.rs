@@ -22,7 +22,7 @@ impl Mesh {
             scope: Self::trust_scope(),
             time: HybridTime::at(NOW),
             kind: RecordKind::LEVEL,
-            key: RecordKey::hash(&key(newcomer).0),
+            key: RecordKey::hash(&LevelStatement::join_key(&key(newcomer), &key(by)).0),
             value: Some(&value),
             position: Position { incarnation: Incarnation(100 + u64::from(newcomer)), seq: 1 },
             grant: self.grants[&by],

@@ -126,8 +126,8 @@ impl Site {
     ) -> Result<RecordId, MeshError> {
         let is_old = reads < FormatLevel::NUMBERED_FIELDS;
         if !is_old {
-            let (topic, value) =
-                (self.topic(RecordKind::LEVEL, &grant.node), LevelStatement::at_join(reads).to_bytes());
+            let key = LevelStatement::join_key(&grant.node, &self.store.meta().author());
+            let (topic, value) = (self.topic(RecordKind::LEVEL, &key), LevelStatement::at_join(reads).to_bytes());
             self.store.meta().testify(topic, Some(value), self.store.due(), self.own_act("join"), None).await?;
         }
         self.write_grant(&limited(grant, may_delete, is_old), Operation::Create).await
