@@ -44,6 +44,35 @@ fn until_counted(hub: &TestNode, expected: [u64; 4]) {
 }
 
 #[test]
+fn late_records_a_referrer_without_subject_and_a_push_to_a_later_cache_are_last_copies() {
+    let mut hub = TestNode::with(setup(None));
+    push::project(&hub.admin(), "cached", true);
+    let shop = join(&hub, "shop", &["--label", "tier=shop"]);
+    let cached = push_own(&shop, "cached/app:1");
+    in_step(&hub, &shop);
+    let upstream = json!({
+        "name": "up", "type": "docker-registry", "url": shop.registry().address(), "private_address": true, "public": true,
+    });
+    hub.admin().post_json("/api/v2.0/registries", &upstream).expect(201);
+    run(&hub, "project edit cached --upstream up");
+    hub.stop();
+
+    let (config, layer) = (b"{}".to_vec(), vec![7; LAYER]);
+    [&config, &layer].iter().for_each(|blob| drop(push::blob(&shop.admin(), "library/sbom", blob)));
+    let mut orphan = push::image_manifest(&config, &[&layer]);
+    orphan["subject"] = json!({ "mediaType": orphan["mediaType"], "digest": cached.digest, "size": 1 });
+    push::manifest(&shop.admin(), "library/sbom", "1", orphan.to_string().as_bytes()).expect(201);
+    hub.restart();
+    wait::until("both images in the refusal", SOON, || {
+        let request = json!({ "site": "shop", "how": "retired" });
+        let refusal = hub.admin().post_json("/api/v2.0/mesh/endings", &request).expect(409).text();
+        let is_asked = refusal.contains("shop has the last copy");
+        assert!(!is_asked || (refusal.contains("library/sbom@") && refusal.contains("cached/app:1")), "{refusal}");
+        is_asked.then_some(())
+    });
+}
+
+#[test]
 fn a_running_site_hands_its_last_copies_over_and_an_offline_one_goes_only_by_force() {
     let hub = TestNode::with(setup(None));
     let shared = push_own(&hub, "library/shared:1");

@@ -120,9 +120,14 @@ pub(super) async fn serve(keeper: &dyn CopyKeeper, site: &Site, peer: NodeKey, e
     let request = request.ok_or(io::ErrorKind::InvalidData)?;
     let roster = site.records().present();
     let is_metered = roster.place(&roster.me()).is_some_and(|place| place.is_metered);
-    let outcome = if !roster.may_hold(&peer, &request.scope) {
+    let mesh = *site.records().trust().mesh();
+    let is_project =
+        ![ScopeId::trust(&mesh), ScopeId::mesh_wide(&mesh), ScopeId::personal(&mesh)].contains(&request.scope);
+    let outcome = if !is_project || !roster.may_hold(&peer, &request.scope) {
         // The same answer for a project that exists and for one that does not.
         Err("it does not share the project with the asking site".to_owned())
+    } else if request.source.is_some_and(|source| source != peer && !site.is_authority_over(&peer, &source)) {
+        Err("only an authority hands over the images of another site".to_owned())
     } else if request.source.is_some() && is_metered && !roster.administers(&peer) {
         Err("it is metered, and fetches only at the request of an authority".to_owned())
     } else {

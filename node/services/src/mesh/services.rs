@@ -17,7 +17,7 @@ use super::hand_over;
 use super::home::{self, Home};
 use super::keep::{self, CopyKeeper};
 use super::logins::{self, LoginChecks};
-use super::site::{Site, certify, leaving, links, ping, time};
+use super::site::{Site, certify, leaving, links, ping, positions, time};
 
 /// How this node is doing, asked each second.
 pub type Condition = Arc<dyn Fn() -> presence::PresenceFields + Send + Sync>;
@@ -114,6 +114,7 @@ impl Services for SiteServices {
             match (&*exchange.head, terms) {
                 (mesh::renew::HEAD, _) => self.site.renew_peer(peer, exchange).await.map_err(Error::other),
                 (ping::HEAD, PeerTerms::Full) => ping::answer(exchange).await.map_err(Error::other),
+                (positions::HEAD, PeerTerms::Full) => self.site.tell_positions(peer, exchange).await,
                 (damage::HEAD, PeerTerms::Full) => self.damage.serve(peer, exchange).await,
                 (links::HEAD, PeerTerms::Full) => self.site.tell_links(exchange).await.map_err(Error::other),
                 (certify::HEAD, PeerTerms::Full) => self.site.certify_peer(peer, exchange).await.map_err(Error::other),

@@ -23,6 +23,7 @@ pub mod links;
 pub mod names;
 mod outlook;
 pub mod ping;
+pub mod positions;
 pub mod renewal;
 mod replacing;
 pub mod rooted;

@@ -150,6 +150,7 @@ impl Site {
         if trust.handshake(&me, now, false) == Handshake::Refused || has_left(self.store.meta()).await.unwrap_or(false)
         {
             (shown.alone, shown.refused_by) = (None, Vec::new());
+            shown.notes = vec!["this site is out of its mesh: pushes to it reach no other site".into()];
         } else {
             self.saved_contacts().await.fill_in(&mut shown, now);
             shown.cut_off_since = shown.cut_off().map(|seconds| before(now, Duration::from_secs(seconds)));

@@ -146,9 +146,10 @@ impl Registry {
             return Ok(found);
         }
         let (mut survey, mut walk) = (CopySurvey::new(self, Some(node)).await, ImageWalk::default());
-        if !is_here && Box::pin(self.mesh.ping(&node.to_string())).await.is_err() {
+        if !is_here && !Box::pin(self.mesh.await_records_of(node)).await? {
             survey.offline.insert(node);
         }
+        self.directory.refresh().await.map_err(|error| MetaError::Engine(error.to_string()))?;
         let mut unable = BTreeSet::new();
         while let Some(batch) = Box::pin(walk.next(self)).await.map_err(|error| MetaError::Engine(error.to_string()))? {
             // The roster knows nothing of a site whose grant has lapsed.

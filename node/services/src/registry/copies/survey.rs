@@ -9,6 +9,7 @@ use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName};
+use storage::meta::{ArtifactOrder, ListingRange};
 use tokio::sync::mpsc;
 
 use crate::directory::PlacementRules;
@@ -20,6 +21,9 @@ use crate::registry::{InternalFault, Page, Registry, ShelfError};
 
 /// Repositories that are listed at once.
 const PAGE: usize = 256;
+
+/// Manifests of one repository that are listed.
+const MAX_MANIFESTS: usize = 1_000_000;
 
 /// A batch ends once its images have this many parts.
 const BATCH_PARTS: usize = 4096;
@@ -49,7 +53,7 @@ impl ImageBatch {
     }
 }
 
-/// A walk over the images of all projects except proxy caches, whose upstreams have their content.
+/// A walk over the images that were pushed. Cached content is left out: its upstream has it.
 #[derive(Default)]
 pub(super) struct ImageWalk {
     repositories: VecDeque<RepositoryName>,
@@ -58,11 +62,13 @@ pub(super) struct ImageWalk {
     current: Option<(ScopeId, RepositoryName)>,
     /// The images of the current repository that are still to come, with their names.
     images: VecDeque<(Digest, String)>,
+    /// Its manifests that were no part of an image so far. At the end these are referrers whose subject is missing.
+    unreached: BTreeSet<Digest>,
 }
 
 impl ImageWalk {
     pub(super) async fn next(&mut self, registry: &Registry) -> Result<Option<ImageBatch>, ShelfError> {
-        while self.images.is_empty() {
+        while self.images.is_empty() && self.unreached.is_empty() {
             if !self.next_repository(registry).await? {
                 return Ok(None);
             }
@@ -70,7 +76,10 @@ impl ImageWalk {
         let Some((scope, repository)) = self.current.clone() else { return Ok(None) };
         let (mut images, mut size, all_platforms) = (Vec::new(), 0, BTreeSet::new());
         while size < BATCH_PARTS {
-            let Some((digest, name)) = self.images.pop_front() else { break };
+            let by_digest = |digest| (digest, format!("{repository}@{digest}"));
+            let next = self.images.pop_front().or_else(|| self.unreached.first().copied().map(by_digest));
+            let Some((digest, name)) = next else { break };
+            self.unreached.remove(&digest);
             let parts = match registry.image_parts(&repository, digest, &all_platforms).await {
                 // Deleted since it was listed.
                 Ok(found) if found.parts.is_empty() => continue,
@@ -78,6 +87,9 @@ impl ImageWalk {
                 Err(ShelfError::TooMany { .. }) => Vec::new(),
                 Err(error) => return Err(error),
             };
+            for part in &parts {
+                self.unreached.remove(&part.digest);
+            }
             size += parts.len().max(1);
             images.push(ListedImage { digest, name, parts });
         }
@@ -95,7 +107,11 @@ impl ImageWalk {
         }
         let Some(name) = self.repositories.pop_front() else { return Ok(false) };
         let project = registry.directory.read(|book| book.project(&name.project()).cloned());
-        if let Some(project) = project.filter(|project| project.proxied.is_none()) {
+        if let Some(project) = project {
+            let all = ListingRange { offset: 0, limit: MAX_MANIFESTS };
+            let all = registry.store.meta().artifacts(&name, ArtifactOrder::Digest, all).await;
+            let all = all.map_err(InternalFault::from)?.into_iter().flat_map(|page| page.items);
+            self.unreached = all.map(|view| view.digest).collect();
             let inventory = Box::pin(registry.inventory(&PlacementRules::default(), &name)).await?;
             for image in inventory.images {
                 let reference =
