@@ -109,8 +109,11 @@ fn outage(status: &OutageStatus, now: Timestamp) -> Vec<Vec<String>> {
     if status.incomplete_images > 0 {
         let images = count(status.incomplete_images, "pulled image lacks", "pulled images lack");
         rows.push(row("pending", format!("{images} layers, which are fetched in the background")));
-        let obstacle = |image: &IncompleteImage| Some(format!("{}: {}", image.image, image.obstacle.as_ref()?));
-        rows.extend(status.incomplete.iter().filter_map(obstacle).map(|line| row("", line)));
+        let line =
+            |image: &IncompleteImage| format!("{}: {}", image.image, image.obstacle.as_deref().unwrap_or("queued"));
+        rows.extend(status.incomplete.iter().map(|image| row("", line(image))));
+        let more = status.incomplete_images.saturating_sub(status.incomplete.len() as u64);
+        rows.extend((more > 0).then(|| row("", format!("and {more} more"))));
     }
     rows
 }

@@ -240,6 +240,12 @@ impl Principal {
         self.interactive
     }
 
+    /// Whether it shows a token that was issued for a push to this repository.
+    #[must_use]
+    pub fn has_push_token(&self, repository: &RepositoryName) -> bool {
+        self.scopes.is_some() && self.scope_allows(RepositoryAction::Push, repository)
+    }
+
     /// Whether the credential shown leaves room for this action here.
     #[must_use]
     pub fn scope_allows(&self, action: RepositoryAction, repository: &RepositoryName) -> bool {

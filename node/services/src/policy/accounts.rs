@@ -61,7 +61,7 @@ impl Gate {
         let enables = renewed.is_some_and(|it| it.is.disabled);
         let may_enable = || self.may(principal, UPDATE_USER, AccessTarget::System);
         if own || self.is_administrator(principal) || (holds() && !is_above && (!enables || may_enable())) {
-            return Ok(PersonPermit { actor: principal.actor(), user, own });
+            return Ok(PersonPermit { actor: principal.actor(), holder: principal.kind(), user, own });
         }
         Err(AccessDenial::Forbidden)
     }

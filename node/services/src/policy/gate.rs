@@ -101,7 +101,16 @@ impl Gate {
             .or_else(|| self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope)));
         let (holder, repository) = (PrincipalKind::Anonymous, repository.clone());
         let right = std::marker::PhantomData;
-        Permit { actor, holder, repository, project, ignores_pulls: false, is_of_pull_key: false, right }
+        Permit {
+            actor,
+            holder,
+            repository,
+            project,
+            ignores_pulls: false,
+            is_of_pull_key: false,
+            is_for_push: false,
+            right,
+        }
     }
 
     /// Whether the account behind `principal` has the right, within the limits of its access key, whatever token was

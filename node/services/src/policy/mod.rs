@@ -66,15 +66,25 @@ pub struct Permit<R> {
     ignores_pulls: bool,
     /// It was obtained with an access key that can't push here, or with a token for such a key.
     is_of_pull_key: bool,
+    is_for_push: bool,
     right: PhantomData<fn() -> R>,
 }
 
 impl<R: RepositoryRight> Permit<R> {
     fn new(principal: &Principal, repository: &RepositoryName, project: Option<ScopeId>) -> Self {
-        let (actor, holder) = (principal.actor(), principal.kind());
+        let (actor, holder, is_for_push) = (principal.actor(), principal.kind(), principal.has_push_token(repository));
         let (repository, is_of_pull_key) =
             (repository.clone(), !principal.key_allows(RepositoryAction::Push, || project));
-        Self { actor, holder, repository, project, ignores_pulls: false, is_of_pull_key, right: PhantomData }
+        Self {
+            actor,
+            holder,
+            repository,
+            project,
+            ignores_pulls: false,
+            is_of_pull_key,
+            is_for_push,
+            right: PhantomData,
+        }
     }
 
     /// The same permit, with another name in records and the audit log.
@@ -86,6 +96,11 @@ impl<R: RepositoryRight> Permit<R> {
     #[must_use]
     pub const fn ignores_pulls(&self) -> bool {
         self.ignores_pulls
+    }
+
+    /// Whether it was obtained with a token for a push.
+    pub(crate) const fn is_for_push(&self) -> bool {
+        self.is_for_push
     }
 
     /// The account that holds it.
@@ -281,11 +296,17 @@ pub struct CreateUser {
 #[derive(Debug)]
 pub struct PersonPermit {
     actor: Actor,
+    holder: PrincipalKind,
     user: u32,
     own: bool,
 }
 
 impl PersonPermit {
+    /// The account that holds it.
+    pub(crate) const fn holder(&self) -> PrincipalKind {
+        self.holder
+    }
+
     /// The id of the account, which may be absent.
     #[must_use]
     pub const fn user(&self) -> u32 {

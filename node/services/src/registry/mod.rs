@@ -241,6 +241,7 @@ impl Registry {
         } = parts;
         Self {
             live: Arc::new(live::LiveState::new(&*entropy)),
+            outage: Arc::new(outage::OutageState::new(&*entropy)),
             store,
             directory,
             scope,
@@ -260,7 +261,6 @@ impl Registry {
             pulls: Arc::default(),
             pull_reports: Arc::new(tokio::sync::Semaphore::new(1)),
             saving_search: Arc::default(),
-            outage: Arc::default(),
             copies: Arc::default(),
             pruning: Arc::default(),
             security: Arc::default(),

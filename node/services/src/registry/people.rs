@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::Registry;
-use crate::auth::{AuthError, Authenticator, ClientSecret, PrincipalKind, WeakPassword, check_rules};
+use crate::auth::{AuthError, Authenticator, ClientSecret, WeakPassword, check_rules};
 use crate::directory::{DirectoryError, Profile, SiteSelector};
 use crate::policy::{AdminPermit, CreateUser, PersonPermit, SystemPermit, rights};
 
@@ -122,8 +122,7 @@ impl Registry {
         self.directory.change(&act, |draft| draft.describe_user(permit.user(), profile)).await
     }
 
-    /// Sets whether a person's pulls do not count as a use of the image. Only an administrator changes that for their own
-    /// account.
+    /// Sets whether a person's pulls do not count as a use of the image. Only an administrator changes that.
     ///
     /// # Errors
     /// [`DirectoryError`].
@@ -137,8 +136,7 @@ impl Registry {
         let change = self.directory.change(&act, |draft| {
             let is_change =
                 draft.book.user_by_id(permit.user()).is_some_and(|user| user.is.ignore_pulls != ignore_pulls);
-            if is_change && permit.is_own() && !rights::is_administrator(draft.book, PrincipalKind::User(permit.user()))
-            {
+            if is_change && !rights::is_administrator(draft.book, permit.holder()) {
                 return Err(DirectoryError::Refused("only an administrator can change ignore_pulls".into()));
             }
             draft.set_ignore_pulls(permit.user(), ignore_pulls)

@@ -9,7 +9,7 @@ use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag};
 use super::blobs::{Blob, BlobError, ReadableBlob};
 use super::manifests::ManifestError;
 use super::mirror::{MirrorError, Piece, Plan, Prefetched, ProxiedRepository, Served};
-use super::outage::TagAnswer;
+use super::outage::{TagAnswer, TagRequest};
 use super::{InternalFault, Listing, Page, Referrer, Registry, ShelfError, TagError};
 use crate::directory::{ProjectEntry, ProxySettings};
 use crate::fetch::FetchError;
@@ -71,6 +71,9 @@ impl Registry {
 
     /// The manifest that a client gets for a reference. `head`: it wants no more than the digest, type and size.
     ///
+    /// A client that is about to push skips the push if the tag has its digest, so its `HEAD` gets no earlier version.
+    /// A failure would end its push, so a manifest that is out of reach is unknown to it.
+    ///
     /// A gate may wait with the manifest in memory, so `reserve` is asked for that many bytes first. `None`: it refused.
     ///
     /// # Errors
@@ -85,16 +88,31 @@ impl Registry {
         let place = self.proxied_for(permit);
         let may_lack_parts = place.is_some() || self.mesh.member().is_some();
         let needs_no_bytes = head && (place.is_none() || !self.is_gated(permit));
-        let mut served = {
+        let is_before_push = head && permit.is_for_push();
+        let request = match reference {
+            Reference::Tag(tag) if !is_before_push => Some(TagRequest { permit, tag, id: request, reserve: &reserve }),
+            Reference::Tag(_) | Reference::Digest(_) => None,
+        };
+        // In a block, so that the two steps share their room in the future of a request.
+        let newest = {
             let newest = pin!(self.read_manifest_in(permit, place, reference, needs_no_bytes));
-            match reference {
-                Reference::Digest(_) => newest.await?,
-                Reference::Tag(tag) => match self.answer_tag((permit, tag, request), newest, &reserve).await? {
-                    TagAnswer::Newest(served) => served,
+            match &request {
+                None => newest.await,
+                Some(request) => match self.read_tag_in_time(request, newest).await {
+                    TagAnswer::Newest(newest) => newest,
                     TagAnswer::Earlier(served) => return Ok(Some(served)),
                 },
             }
         };
+        if let Some(request) = &request
+            && let Some(served) = self.earlier_version(request, &newest).await
+        {
+            return Ok(Some(served));
+        }
+        let mut served = match newest {
+            Err(ManifestError::Fetch(FetchError::Unreachable(_))) if is_before_push => Err(ManifestError::Unknown),
+            newest => newest,
+        }?;
         if !self.admit_manifest(permit, &mut served, &reserve).await? {
             return Ok(None);
         }

@@ -57,16 +57,17 @@ const HOT: [HotRequest; 10] = [
 ];
 
 /// Answers a request of a plain connection on this thread, body included. A hot request must not wait for anything.
-fn measure(edge: &Edge, request: http::Request<Source>, status: u16) -> [u64; 5] {
+/// Returns its costs, and the size of its future.
+fn measure(edge: &Edge, request: http::Request<Source>, status: u16) -> ([u64; 5], usize) {
     let traffic = Traffic::new(Arc::clone(edge.app.clock()));
     traffic.parts.get_or_init(Default::default);
     let (surface, local, peer) = (Surface::Main, Some(edge.address), Some(Peer::new(edge.address)));
     let origin = Origin { surface, tls: false, local, peer, telemetry_elsewhere: false, traffic, through: None };
     let counted = || [CostUnit::Lock, CostUnit::StoreRead, CostUnit::FileByte].map(spent);
-    let (origin, before) = (Arc::new(origin), counted());
+    let (origin, before, mut future_bytes) = (Arc::new(origin), counted(), 0);
     let allocated = allocation_counter::measure(|| {
         let (answer, cx) = (respond(Arc::clone(&edge.app), origin, request), &mut Context::from_waker(Waker::noop()));
-        assert!(size_of_val(&answer) <= FUTURE_BYTES, "the future has {} bytes", size_of_val(&answer));
+        future_bytes = size_of_val(&answer);
         let Poll::Ready(response) = pin!(answer).poll(cx) else { panic!("the request waits") };
         assert_eq!(response.status(), status);
         let mut body = pin!(response.into_body());
@@ -78,7 +79,8 @@ fn measure(edge: &Edge, request: http::Request<Source>, status: u16) -> [u64; 5]
         }
     });
     let after = counted();
-    [allocated.count_total, allocated.bytes_total, after[0] - before[0], after[1] - before[1], after[2] - before[2]]
+    let [locks, reads, copied] = std::array::from_fn(|unit| after[unit] - before[unit]);
+    ([allocated.count_total, allocated.bytes_total, locks, reads, copied], future_bytes)
 }
 
 #[tokio::test]
@@ -121,7 +123,10 @@ async fn the_hot_requests_cost_no_more_than_is_noted() {
             request.body(Source::Memory(Bytes::new())).unwrap()
         };
         // The first request fills caches, and now and then a queue grows.
-        let costs: Vec<_> = (0..4).map(|_| measure(&edge, request(), status)).collect();
+        let (costs, futures): (Vec<_>, Vec<_>) = (0..4).map(|_| measure(&edge, request(), status)).unzip();
+        if futures[0] > FUTURE_BYTES {
+            dearer.push(format!("{name}: a future of {} bytes, noted are {FUTURE_BYTES}", futures[0]));
+        }
         let cost: [u64; 5] = std::array::from_fn(|unit| costs.iter().map(|cost| cost[unit]).min().unwrap());
         println!("{name}: {cost:?}");
         for (unit, (cost, most)) in UNITS.iter().zip(cost.into_iter().zip(most)).filter(|(_, (cost, most))| cost > most)

@@ -117,6 +117,8 @@ fn a_version_is_whole_for_the_platforms_that_pull_at_the_site() {
     let mut sites = Sites::start();
     let (web, platforms) = (sites.shop.web(), ["amd64", "arm64", "s390x"]);
     let names = ["library/mixed", "cache/library/mixed", "library/single", "cache/library/single"];
+    // The mesh fetches the new version for the site's other platform. The cache does not, and falls back.
+    run(&sites.hub, "project set cache complete_pulls=false");
     let versions = ["1", "2"].map(|seed| {
         let pushed = ["mixed", "single"].map(|name| {
             index(&sites.hub, &format!("library/{name}"), "latest", &format!("{name} {seed}"), &platforms).0
@@ -137,8 +139,11 @@ fn a_version_is_whole_for_the_platforms_that_pull_at_the_site() {
     assert!(holders.contains("complete for linux/amd64"), "{holders}");
     sites.cut();
     for name in names {
-        let (architecture, expected) =
-            if name.ends_with("mixed") { ("arm64", &versions[0][0]) } else { ("amd64", &versions[1][1]) };
+        let (architecture, expected) = match name {
+            "library/mixed" => ("arm64", &versions[1][0]),
+            "cache/library/mixed" => ("arm64", &versions[0][0]),
+            _ => ("amd64", &versions[1][1]),
+        };
         assert_eq!(
             pull_as(&web, name, "latest", architecture).unwrap().header("Docker-Content-Digest"),
             expected,
@@ -164,4 +169,22 @@ fn an_uplink_that_drops_packets_delays_a_pull_by_seconds() {
             scope.spawn(move || assert_eq!(pull(shop, name), Ok(old.digest.clone()), "{name}"));
         }
     });
+}
+
+#[test]
+fn a_client_that_pushes_the_earlier_version_is_not_told_that_the_tag_has_it() {
+    let mut sites = Sites::start();
+    let old = image(&sites.hub, "library/app", "latest", &["old"]);
+    sites.sync();
+    pull(&sites.shop, "library/app").unwrap();
+    image(&sites.hub, "library/app", "latest", &["new"]);
+    sites.cut();
+    let is_old = |actions: &str| {
+        let token = sites.shop.admin().get(&format!("/service/token?scope=repository:library/app:{actions}")).json();
+        let bearer = format!("Bearer {}", token["token"].as_str().unwrap());
+        let head =
+            sites.shop.web().send("HEAD", "/v2/library/app/manifests/latest", &[("Authorization", &bearer)], &[]);
+        head.status != 404 && head.expect(200).header("Docker-Content-Digest") == old.digest
+    };
+    assert!(is_old("pull") && !is_old("pull,push"));
 }

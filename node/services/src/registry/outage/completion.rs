@@ -13,6 +13,7 @@ use storage::meta::MetaError;
 use wire::images::IncompleteImage;
 
 use super::locked;
+use super::watch::BlobRequest;
 use crate::registry::metadata::COMPLETE_PULLS;
 use crate::registry::mirror::{MirrorError, ProxiedRepository};
 use crate::registry::placement::ImageParts;
@@ -51,6 +52,9 @@ pub(super) struct Completion {
     /// Set if a client asked for this tag and got an earlier version. The entry ends when the tag moves on.
     pub(super) tag: Option<Tag>,
     pub(super) since: Timestamp,
+    /// Set if a client's request for a blob started it.
+    #[serde(skip)]
+    pub(super) request: Option<BlobRequest>,
 }
 
 impl Completion {
@@ -84,6 +88,8 @@ pub(super) struct CompletionQueue(BTreeMap<Key, Entry>);
 enum Attempt {
     /// The image is whole, or no longer wanted.
     Done,
+    /// The client fetched only its configuration, and runs another platform.
+    Unused,
     /// A client or a policy is still downloading parts of it.
     Busy,
     Failed(String),
@@ -94,6 +100,9 @@ impl CompletionQueue {
     fn add(&mut self, image: Completion, due: Duration, is_stored: bool) -> bool {
         if let Some(entry) = self.0.get_mut(&image.key()) {
             entry.due = if entry.is_stored { entry.due.min(due) } else { due };
+            if matches!(entry.image.request, Some(BlobRequest::Configuration(_))) {
+                entry.image.request = image.request;
+            }
             return true;
         }
         let has_room =
@@ -119,7 +128,9 @@ impl CompletionQueue {
         let Some(entry) = self.0.get_mut(key) else { return false };
         entry.is_running = false;
         match attempt {
-            Attempt::Done => return self.0.remove(key).is_some_and(|entry| entry.is_stored),
+            // A request for a layer came during the attempt.
+            Attempt::Unused if !matches!(entry.image.request, Some(BlobRequest::Configuration(_))) => {}
+            Attempt::Done | Attempt::Unused => return self.0.remove(key).is_some_and(|entry| entry.is_stored),
             Attempt::Busy => entry.due = now + QUIET,
             Attempt::Failed(obstacle) => {
                 entry.due = now + FIRST_PAUSE.saturating_mul(1 << entry.failures.min(10)).min(LONGEST_PAUSE);
@@ -194,6 +205,7 @@ impl Registry {
             tracing::debug!(%error, "a completed image is checked once more after a restart");
         }
         if is_done {
+            self.outage.watches.end(&image.digest);
             self.review_fallbacks(Some(&image.repository)).await;
         }
     }
@@ -201,10 +213,14 @@ impl Registry {
     async fn attempt_completion(&self, image: &Completion) -> Result<Attempt, ShelfError> {
         let Completion { repository: name, digest, platforms, .. } = image;
         let parts = self.pull_parts(name, *digest, platforms).await?;
-        if parts.missing().next().is_none() || !self.is_still_wanted(image, &parts).await? {
-            return Ok(Attempt::Done);
-        } else if parts.missing().any(|part| self.fetch.is_downloading(&part.digest)) {
+        if parts.missing().any(|part| self.fetch.is_downloading(&part.digest)) {
             return Ok(Attempt::Busy);
+        } else if let Some(request) = image.request
+            && !self.confirm_pull(image, request).await?
+        {
+            return Ok(Attempt::Unused);
+        } else if parts.missing().next().is_none() || !self.is_still_wanted(image, &parts).await? {
+            return Ok(Attempt::Done);
         }
         let is_new = |entry: &mut Entry| !std::mem::replace(&mut entry.is_stored, true);
         if locked(&self.outage.queue).0.get_mut(&image.key()).is_some_and(is_new) {
@@ -282,7 +298,7 @@ mod tests {
     fn image(project: u8, number: usize) -> Completion {
         let (repository, digest) = ("p/app".parse().unwrap(), Digest::sha256(&number.to_be_bytes()));
         let (scope, platforms) = (ScopeId([project; 32]), BTreeSet::new());
-        Completion { scope, repository, digest, platforms, tag: None, since: Timestamp(0) }
+        Completion { scope, repository, digest, platforms, tag: None, since: Timestamp(0), request: None }
     }
 
     #[test]

@@ -48,17 +48,17 @@ pub(in crate::registry) struct Fallback {
 /// The manifest with which a tag is answered.
 pub(in crate::registry) enum TagAnswer {
     /// The newest version, before any gate.
-    Newest(Served),
+    Newest(Result<Served, ManifestError>),
     /// An earlier version, which has passed the gates.
     Earlier(Served),
 }
 
 /// A client's request for a tag.
-struct TagRequest<'a, Reserve> {
-    permit: &'a Permit<PullRight>,
-    tag: &'a Tag,
-    id: &'a Arc<str>,
-    reserve: &'a Reserve,
+pub(in crate::registry) struct TagRequest<'a, Reserve> {
+    pub(in crate::registry) permit: &'a Permit<PullRight>,
+    pub(in crate::registry) tag: &'a Tag,
+    pub(in crate::registry) id: &'a Arc<str>,
+    pub(in crate::registry) reserve: &'a Reserve,
 }
 
 /// Whether an error says that the newest version can't be had, and not that it is gone or forbidden.
@@ -75,29 +75,33 @@ const fn is_unavailable(error: &ManifestError) -> bool {
 }
 
 impl Registry {
-    /// Answers a client's request for a tag. `newest` reads its newest version.
-    pub(in crate::registry) async fn answer_tag<Share>(
+    /// Waits for `newest`, which reads a tag's newest version, or falls back once that is overdue.
+    pub(in crate::registry) async fn read_tag_in_time<Share>(
         &self,
-        (permit, tag, id): (&Permit<PullRight>, &Tag, &Arc<str>),
+        request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
         newest: Pin<&mut impl Future<Output = Result<Served, ManifestError>>>,
-        reserve: &impl Fn(u64) -> Option<Share>,
-    ) -> Result<TagAnswer, ManifestError> {
-        let request = TagRequest { permit, tag, id, reserve };
-        let newest = tokio::select! {
+    ) -> TagAnswer {
+        tokio::select! {
             biased;
-            newest = newest => newest,
-            earlier = async { Box::pin(self.fall_back_when_slow(&request)).await } => return Ok(TagAnswer::Earlier(earlier)),
-        };
-        let unsettled = match &newest {
-            Ok(served) => self.outage.settled.miss((permit.repository(), tag, served.digest())),
+            newest = newest => TagAnswer::Newest(newest),
+            earlier = async { Box::pin(self.fall_back_when_slow(request)).await } => TagAnswer::Earlier(earlier),
+        }
+    }
+
+    /// The earlier version to serve, if the newest one could not be read or its other parts can't be had.
+    pub(in crate::registry) async fn earlier_version<Share>(
+        &self,
+        request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
+        newest: &Result<Served, ManifestError>,
+    ) -> Option<Served> {
+        match newest {
+            Ok(served) => {
+                let key = self.outage.settled.miss((request.permit.repository(), request.tag, served.digest()))?;
+                Box::pin(self.fall_back_when_incomplete(request, served, key)).await
+            }
+            Err(error) if is_unavailable(error) => Box::pin(self.fall_back(request)).await,
             Err(_) => None,
-        };
-        let earlier = match (&newest, unsettled) {
-            (Ok(served), Some(key)) => Box::pin(self.fall_back_when_incomplete(&request, served, key)).await,
-            (Err(error), _) if is_unavailable(error) => Box::pin(self.fall_back(&request)).await,
-            (Ok(_) | Err(_), _) => None,
-        };
-        earlier.map_or_else(|| newest.map(TagAnswer::Newest), |earlier| Ok(TagAnswer::Earlier(earlier)))
+        }
     }
 
     /// The fallback, once the newest manifest is overdue. Without one it never returns.
@@ -164,15 +168,10 @@ impl Registry {
         if let Some(metrics) = self.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
             metrics.outage.fallbacks.inc();
         }
-        if let Some(scope) = permit.project().filter(|_| self.is_switched_on(&repository, COMPLETE_PULLS)) {
-            self.request_completion(Completion {
-                scope,
-                repository,
-                digest: newest,
-                platforms,
-                tag: Some(tag.clone()),
-                since,
-            });
+        let completes = !permit.ignores_pulls() && self.is_switched_on(&repository, COMPLETE_PULLS);
+        if let Some(scope) = permit.project().filter(|_| completes) {
+            let (digest, tag, request) = (newest, Some(tag.clone()), None);
+            self.request_completion(Completion { scope, repository, digest, platforms, tag, since, request });
         }
         self.publish_outage_metrics();
         Some(served)

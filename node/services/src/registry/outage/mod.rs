@@ -18,6 +18,7 @@ use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ground::cost::Mutex;
+use protocol::seam::Entropy;
 use protocol::{Digest, RepositoryName, Tag};
 use tokio::sync::Notify;
 use wire::images::{OutageStatus, StaleTag};
@@ -25,7 +26,7 @@ use wire::images::{OutageStatus, StaleTag};
 use super::Registry;
 use super::mirror::Flights;
 pub use explain::LocalImage;
-pub(super) use fallback::TagAnswer;
+pub(super) use fallback::{TagAnswer, TagRequest};
 
 /// Between two reviews of stale tags and of the caches' earlier versions. A remembered result is at most this old.
 const REVIEW: Duration = Duration::from_secs(30);
@@ -37,7 +38,7 @@ const TICK: Duration = Duration::from_millis(250);
 const MAX_SHOWN: usize = 10;
 
 /// The state of this module in one registry.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct OutageState {
     /// Tags that need no fallback, and manifests that need no watch.
     settled: settled::SettledSet,
@@ -47,6 +48,20 @@ pub(super) struct OutageState {
     watches: watch::PullWatches,
     queue: Mutex<completion::CompletionQueue>,
     wake: Notify,
+}
+
+impl OutageState {
+    pub(super) fn new(entropy: &dyn Entropy) -> Self {
+        let hasher = settled::KeyedHasher::new(entropy);
+        Self {
+            settled: settled::SettledSet::new(hasher),
+            probes: Flights::default(),
+            stale: Mutex::default(),
+            watches: watch::PullWatches::new(hasher),
+            queue: Mutex::default(),
+            wake: Notify::new(),
+        }
+    }
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

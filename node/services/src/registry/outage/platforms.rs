@@ -41,30 +41,43 @@ impl Registry {
             let rules = view.rules_at(view.me(), &project, name.path());
             platforms.extend(rules.iter().flat_map(|rule| &rule.policy().platforms).cloned());
         }
-        let pulled = self.pulled_platforms(name).await.map_err(InternalFault::from)?;
-        let last = pulled.iter().map(|(_, at)| *at).max().unwrap_or_default();
-        platforms.extend(pulled.into_iter().filter(|(_, at)| last.since(*at) < IN_USE).map(|(platform, _)| platform));
+        platforms.extend(self.platforms_in_use(name).await.map_err(InternalFault::from)?);
         Ok(platforms.into_iter().take(MAX_PLATFORMS).collect())
     }
 
-    /// Notes that a client fetched a manifest, if that is the child of an index. It writes once a day at most.
-    pub(super) async fn note_platform(&self, name: &RepositoryName, child: &Digest) -> Result<(), ShelfError> {
+    /// The platforms that clients pull here.
+    pub(super) async fn platforms_in_use(&self, name: &RepositoryName) -> Result<BTreeSet<String>, MetaError> {
+        let pulled = self.pulled_platforms(name).await?;
+        let last = pulled.iter().map(|(_, at)| *at).max().unwrap_or_default();
+        Ok(pulled.into_iter().filter(|(_, at)| last.since(*at) < IN_USE).map(|(platform, _)| platform).collect())
+    }
+
+    /// An index that names a manifest, and the manifest's platform in it.
+    pub(super) async fn index_of(
+        &self,
+        name: &RepositoryName,
+        child: &Digest,
+    ) -> Result<Option<(Digest, String)>, ShelfError> {
         let parents = match self.mirror.place(name) {
             Some(cache) => self.mirror.naming(&cache, child, MAX_PARENTS),
             None => self.store.meta().parents_of(name, child, MAX_PARENTS).await.map_err(InternalFault::from)?,
         };
-        let mut platform = None;
         for parent in parents {
-            if platform.is_none() {
-                platform = self.platforms_in(name, &parent).await?.into_iter().find(|(_, digest)| digest == child);
+            if let Some((platform, _)) = self.platforms_in(name, &parent).await?.into_iter().find(|it| it.1 == *child) {
+                return Ok(Some((parent, platform)));
             }
         }
-        let Some(((platform, _), prefix)) = platform.zip(self.platform_prefix(name)) else { return Ok(()) };
-        let (mut pulled, now) = (self.pulled_platforms(name).await.map_err(InternalFault::from)?, self.now());
-        if pulled.iter().any(|(known, at)| *known == platform && now.since(*at) < DAY) {
+        Ok(None)
+    }
+
+    /// Notes that a client pulled an image of this platform. It writes once a day at most.
+    pub(super) async fn note_platform(&self, name: &RepositoryName, platform: &str) -> Result<(), MetaError> {
+        let Some(prefix) = self.platform_prefix(name) else { return Ok(()) };
+        let (mut pulled, now) = (self.pulled_platforms(name).await?, self.now());
+        if pulled.iter().any(|(known, at)| known == platform && now.since(*at) < DAY) {
             return Ok(());
         }
-        pulled.retain(|(known, _)| *known != platform);
+        pulled.retain(|(known, _)| known != platform);
         pulled.sort_by_key(|(_, at)| std::cmp::Reverse(*at));
         let surplus = pulled.into_iter().skip(MAX_PLATFORMS - 1).map(|(old, _)| (format!("{prefix}{old}"), None));
         let values = surplus.chain([(format!("{prefix}{platform}"), Some(now.0.to_be_bytes().to_vec()))]).collect();

@@ -1,14 +1,34 @@
 //! A set that a pull can consult without a lock or an allocation. It may forget a member at any time.
 
-use std::hash::{BuildHasher as _, Hash, RandomState};
+use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use protocol::seam::Entropy;
+
 const SLOTS: usize = 1 << 15;
+
+/// A hash under a secret key, so that clients can't choose values that collide.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct KeyedHasher([u8; 16]);
+
+impl KeyedHasher {
+    pub(super) fn new(entropy: &dyn Entropy) -> Self {
+        let mut key = [0; 16];
+        entropy.fill(&mut key);
+        Self(key)
+    }
+
+    pub(super) fn hash_one(&self, value: impl Hash) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (self.0, value).hash(&mut hasher);
+        hasher.finish()
+    }
+}
 
 /// A table of keyed 64-bit hashes, in which a new member replaces the one in its slot.
 #[derive(Debug)]
 pub(super) struct SettledSet {
-    hasher: RandomState,
+    hasher: KeyedHasher,
     /// Part of every hash, so that raising it empties the set.
     epoch: AtomicU64,
     slots: Box<[AtomicU64]>,
@@ -18,14 +38,12 @@ pub(super) struct SettledSet {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Unsettled(u64);
 
-impl Default for SettledSet {
-    fn default() -> Self {
-        let slots = std::iter::repeat_with(AtomicU64::default).take(SLOTS).collect();
-        Self { hasher: RandomState::new(), epoch: AtomicU64::default(), slots }
-    }
-}
-
 impl SettledSet {
+    pub(super) fn new(hasher: KeyedHasher) -> Self {
+        let slots = std::iter::repeat_with(AtomicU64::default).take(SLOTS).collect();
+        Self { hasher, epoch: AtomicU64::default(), slots }
+    }
+
     /// `None` if the key is in the set.
     pub(super) fn miss(&self, key: impl Hash) -> Option<Unsettled> {
         let hash = self.hasher.hash_one((self.epoch.load(Ordering::Relaxed), key));
@@ -51,7 +69,7 @@ mod tests {
 
     #[test]
     fn a_result_from_before_a_clear_is_not_remembered() {
-        let set = SettledSet::default();
+        let set = SettledSet::new(KeyedHasher([1; 16]));
         let key = set.miss("tag").unwrap();
         set.insert(key);
         assert!(set.miss("tag").is_none() && set.miss("other").is_some());

@@ -4,7 +4,6 @@
 //! State: [`PullWatches`], in memory.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -13,10 +12,9 @@ use protocol::{Digest, RepositoryName};
 
 use super::completion::Completion;
 use super::locked;
-use super::settled::Unsettled;
+use super::settled::{KeyedHasher, Unsettled};
 use crate::policy::{Permit, PullRight};
-use crate::registry::metadata::COMPLETE_PULLS;
-use crate::registry::{Registry, ShelfError};
+use crate::registry::{InternalFault, Registry, ShelfError};
 
 /// The longest time from a manifest to its first blob.
 const WATCHED_FOR: Duration = Duration::from_secs(600);
@@ -37,16 +35,33 @@ struct Watch {
     since: Duration,
 }
 
+/// The request for a blob that made an image count as pulled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BlobRequest {
+    Layer,
+    /// Only the configuration, by this client. `ctr` fetches those of all platforms, whichever it runs.
+    Configuration(u64),
+}
+
 /// The manifests of incomplete images that clients fetched lately, oldest first.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct PullWatches {
-    hasher: RandomState,
+    hasher: KeyedHasher,
     /// Spares requests for blobs the lock while nothing is watched.
     has_any: AtomicBool,
     watches: Mutex<VecDeque<Watch>>,
 }
 
 impl PullWatches {
+    pub(super) fn new(hasher: KeyedHasher) -> Self {
+        Self { hasher, has_any: AtomicBool::new(false), watches: Mutex::default() }
+    }
+
+    /// Ends the watches of an image that needs no more fetching.
+    pub(super) fn end(&self, manifest: &Digest) {
+        locked(&self.watches).retain(|watch| watch.manifest != *manifest);
+    }
+
     fn client(&self, permit: &Permit<PullRight>) -> u64 {
         self.hasher.hash_one((&permit.actor().name, permit.actor().via.address, permit.repository()))
     }
@@ -77,9 +92,11 @@ impl Registry {
         digest: Digest,
         for_all: Unsettled,
     ) -> Result<(), ShelfError> {
-        self.note_platform(name, &digest).await?;
         let image = self.pull_parts(name, digest, &BTreeSet::new()).await?;
-        if image.is_whole() || !self.is_switched_on(name, COMPLETE_PULLS) {
+        if image.is_whole() {
+            if let Some((_, platform)) = self.index_of(name, &digest).await? {
+                self.note_platform(name, &platform).await.map_err(InternalFault::from)?;
+            }
             self.outage.settled.insert(for_all);
             return Ok(());
         }
@@ -104,18 +121,36 @@ impl Registry {
         }
         let (client, blob) = (all.client(permit), all.hasher.hash_one(blob));
         let is_pulled = |watch: &&Watch| watch.client == client && watch.blobs.contains(&blob);
-        let pulled = locked(&all.watches).iter().rev().find(is_pulled).map(|watch| watch.manifest);
-        if let Some((digest, scope)) = pulled.zip(permit.project()) {
+        let request = |watch: &Watch| match watch.blobs.as_slice() {
+            [configuration, _, ..] if *configuration == blob => BlobRequest::Configuration(client),
+            _ => BlobRequest::Layer,
+        };
+        let pulled = locked(&all.watches).iter().rev().find(is_pulled).map(|watch| (watch.manifest, request(watch)));
+        if let Some(((digest, request), scope)) = pulled.zip(permit.project()) {
             let (repository, since) = (self.canonical_name(permit.repository()), self.now());
-            self.request_completion(Completion {
-                scope,
-                repository,
-                digest,
-                platforms: BTreeSet::new(),
-                tag: None,
-                since,
-            });
+            let (platforms, request) = (BTreeSet::new(), Some(request));
+            self.request_completion(Completion { scope, repository, digest, platforms, tag: None, since, request });
         }
+    }
+
+    /// Whether the client runs the image of which it requested a blob. If so, its platform is in use here, and the same
+    /// version is completed for the site's other platforms too: all machines get one version of a tag.
+    pub(super) async fn confirm_pull(&self, image: &Completion, request: BlobRequest) -> Result<bool, ShelfError> {
+        let name = &image.repository;
+        let Some((index, platform)) = self.index_of(name, &image.digest).await? else { return Ok(true) };
+        let mut platforms = self.platforms_in_use(name).await.map_err(InternalFault::from)?;
+        let is_in_use = platforms.remove(&platform);
+        if let (BlobRequest::Configuration(client), false) = (request, is_in_use) {
+            let is_sibling = |watch: &Watch| watch.client == client && watch.manifest != image.digest;
+            if !platforms.is_empty() || locked(&self.outage.watches.watches).iter().any(is_sibling) {
+                return Ok(false);
+            }
+        }
+        self.note_platform(name, &platform).await.map_err(InternalFault::from)?;
+        if !platforms.is_empty() && self.pull_parts(name, index, &platforms).await?.missing().next().is_some() {
+            self.request_completion(Completion { digest: index, platforms, request: None, ..image.clone() });
+        }
+        Ok(true)
     }
 
     /// Notes that a blob could not be served: an image that counts as whole may have lost a part.
