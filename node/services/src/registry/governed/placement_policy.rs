@@ -11,7 +11,8 @@ use wire::placement::{PolicyInfo, PolicyReq, TypedAmount};
 
 use super::{
     GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules, assign,
-    check_repositories, from_word, invalid, read_period, read_rate, read_size, show_period, show_size, word_of,
+    check_repositories, from_word, invalid, read_period, read_rate, read_retention_period, read_size, show_period,
+    show_size, word_of,
 };
 use crate::directory::{DirectoryError, DirectorySnapshot, stored_by_id};
 use crate::policy::Resource;
@@ -222,7 +223,10 @@ impl GovernedResource for PolicyKind {
             ("pushed_within", &mut policy.pushed_within, &change.pushed_within),
             ("pulled_within", &mut policy.pulled_within, &change.pulled_within),
         ] {
-            assign(seconds, &text.as_deref().map(|text| read_period(field, text)).transpose()?);
+            // The stored value can be sent back as it is shown.
+            let deletes = policy.prune && text.as_ref().is_some_and(|text| *text != show_period(*seconds));
+            let read = if deletes { read_retention_period } else { read_period };
+            assign(seconds, &text.as_deref().map(|text| read(field, text)).transpose()?);
         }
         let rate = read_amount(change.rate.as_ref(), read_rate, "rate must be like 5MB/s or 20Mbit/s")?;
         let budget = read_amount(change.monthly_bytes.as_ref(), read_size, "monthly_bytes must be like 50GB or 2TiB")?;
