@@ -23,6 +23,7 @@ metadata:
   name: {{ include "portolan.name" . }}-telemetry
   labels: {{- include "portolan.labels" (list . "telemetry") | nindent 4 }}
 spec:
+  publishNotReadyAddresses: true
   selector: {{- include "portolan.selector" (list . "node") | nindent 4 }}
   ports:
     - {name: telemetry, port: 5001, targetPort: telemetry}
@@ -36,6 +37,8 @@ metadata:
   annotations: {{ toJson .Values.mesh.service.annotations }}
 spec:
   type: {{ .Values.mesh.service.type }}
+  # A site that has joined gets ready only once other sites have reached it.
+  publishNotReadyAddresses: true
   selector: {{- include "portolan.selector" (list . "node") | nindent 4 }}
   ports:
     {{- range list "udp" "tcp" }}
