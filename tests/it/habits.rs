@@ -78,10 +78,10 @@ fn a_blob_that_was_pulled_and_then_lost_its_bytes_is_found_by_the_scrub_and_by_p
     std::fs::remove_file(&removed.1).unwrap();
     node.cli(&["scrub"]).expect_failure();
     for (path, _) in [cut, removed] {
-        node.web().send("HEAD", &path, &[], &[]).expect(404);
+        node.web().send("HEAD", &path, &[], &[]).expect(503);
     }
     std::fs::remove_file(&pulled.1).unwrap();
-    wait::until("a pull to notice", SOON, || (node.web().get(&pulled.0).status == 404).then_some(()));
+    wait::until("a pull to notice", SOON, || (node.web().get(&pulled.0).status == 503).then_some(()));
 }
 
 #[test]

@@ -34,7 +34,7 @@ fn a_scrub_takes_damaged_bytes_out_of_service_and_a_push_brings_them_back() {
     fs::write(&orphan, b"orphan").unwrap();
     let report = web.send("POST", "/api/v2.0/mesh/node/scrub", &[], &[]).expect(200).json();
     assert_eq!((report["quarantined"].as_u64(), report["orphans"].as_u64()), (Some(1), Some(1)), "{report}");
-    let refused = web.get(&target).expect(404);
+    let refused = web.get(&target).expect(503);
     assert!(refused.text().contains("push it again"), "{}", refused.text());
     assert!(!orphan.exists());
     assert_eq!(fs::read_dir(node.data().join("quarantine")).unwrap().count(), 1);
@@ -43,7 +43,7 @@ fn a_scrub_takes_damaged_bytes_out_of_service_and_a_push_brings_them_back() {
     node.stop();
     node.restart();
     let web = node.admin();
-    web.get(&target).expect(404);
+    web.get(&target).expect(503);
     push::blob(&web, "shop/app", &image.layers[0]);
     assert_eq!(web.get(&target).expect(200).body, image.layers[0]);
 }

@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn the_name_of_an_operation_purges_its_types() {
-        for (words, purged) in [("push", "create_artifact"), ("Pull", "pull_artifact pull_blob")] {
+        for (words, purged) in [("push", "create_artifact"), ("Pull", "pull_artifact pull_tag pull_blob")] {
             let mut one = plan("Manual", "");
             one["parameters"]["include_event_types"] = json!(words);
             let types = asked(one).unwrap().1.rules(Timestamp(0)).types;
