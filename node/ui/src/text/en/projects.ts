@@ -81,7 +81,8 @@ export default {
     fallsBack: 'Serve an earlier version during an outage',
     fallsBackHint: 'While a site cannot fetch the newest version of a tag, it serves the last one that it has whole.',
     completes: 'Complete pulled images',
-    completesHint: 'A site fetches the layers that a client already had, so that any machine can pull the image offline.',
+    completesHint:
+      'A site fetches the layers that a client already had, so that any machine can pull the image offline.',
     tagHome: 'Tag home',
     tagHomeHint:
       'The only site that sets tags. That prevents conflicts, but pushes fail while it is out of reach. Leave it empty to let every site set tags.',
