@@ -104,7 +104,10 @@ async fn route(call: &mut Call, body: &mut Receiving) -> (&'static str, Result<R
         Surface::Mirror(_) if !path.starts_with("/v2/") => return ("unknown", Err(Error::no_route())),
         Surface::Main | Surface::Socket | Surface::Mirror(_) => {}
     }
-    if call.registry().site().is_catching_up() && (path.starts_with("/v2/") || path == "/service/token") {
+    if call.registry().site().is_catching_up()
+        && (path.starts_with("/v2/") || path == "/service/token")
+        && !Box::pin(call.registry().site().await_catch_up()).await
+    {
         let message = "this site has joined a mesh and has not received its records yet: try again";
         return ("catching-up", Err(Error::unavailable(5, message)));
     }

@@ -23,11 +23,25 @@ const CHECK: (Duration, Duration) = (Duration::from_millis(10), Duration::from_m
 /// The longest wait for password verifiers, which follow the records. Some may be at sites that are offline.
 const VERIFIERS: Duration = Duration::from_secs(3);
 
+/// The longest time for which a client's request waits for the end.
+const REQUEST_WAITS: Duration = Duration::from_secs(4);
+
 impl Site {
     /// Whether the site has joined a mesh and has not received its records yet.
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
         self.catching_up.load(Ordering::Relaxed)
+    }
+
+    /// Waits briefly for the end of the catch-up while the site has a link, and returns whether it has ended. Few clients
+    /// retry a 503, and a script that has seen its tag in the API pulls at once.
+    pub async fn await_catch_up(&self) -> bool {
+        let (Some(member), end) = (self.member(), self.clock.monotonic() + REQUEST_WAITS) else { return false };
+        let is_linked = member.picture().await.is_some_and(|it| it.sites.iter().any(|site| site.link.is_some()));
+        while is_linked && self.is_catching_up() && self.clock.monotonic() < end {
+            self.clock.sleep(CHECK.1 / 4).await;
+        }
+        !self.is_catching_up()
     }
 
     /// Reads the state. `has_joined`: this is the first start after a join.
