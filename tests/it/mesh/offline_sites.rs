@@ -173,10 +173,17 @@ fn forty_two_sites_agree_on_a_shop_that_is_known_only_by_reports() {
         push::project(&hub.admin(), project, true);
     }
     push::image(&hub.admin(), "shop/till", "v1", "first");
+    let folder = tempfile::tempdir().unwrap();
     let shop = |number: u32| {
         let (name, region) = (format!("shop-{number}"), if number <= 20 { "region=north" } else { "region=south" });
         let options = ["--label", "tier=store", "--label", region, "--project", "shop", "--project", "tools"];
-        let node = TestNode::with(setup(Some(invite(&hub, &name, &options))));
+        let (token, data) = (invite(&hub, &name, &options), folder.path().join(&name));
+        // All shops have one address, and a site takes only a few newcomers from an address at a time.
+        let join = ["mesh", "join", &token, "--data", &data.display().to_string()].map(String::from);
+        wait::until("the join", SOON, || {
+            (process::run(&tests::node::binary(), &join, &[], None).code() == Some(0)).then_some(())
+        });
+        let node = TestNode::with(Setup { data: Some(data), ..setup(None) });
         (name, node)
     };
     let mut shops: BTreeMap<String, TestNode> = (1..=41).map(shop).collect();
