@@ -27,11 +27,15 @@ impl SeededRandom {
 
     /// The next 64 bits.
     pub fn bits(&mut self) -> u64 {
-        self.drawn += 1;
-        let hash = blake3::keyed_hash(&self.seed, &self.drawn.to_le_bytes());
         let mut word = [0; 8];
-        word.copy_from_slice(&hash.as_bytes()[..8]);
+        word.copy_from_slice(&self.seed()[..8]);
         u64::from_le_bytes(word)
+    }
+
+    /// A seed for another sequence.
+    pub fn seed(&mut self) -> [u8; 32] {
+        self.drawn += 1;
+        *blake3::keyed_hash(&self.seed, &self.drawn.to_le_bytes()).as_bytes()
     }
 
     /// A number under `bound`; zero when `bound` is zero. The bias is at most `bound` in 2^64.

@@ -35,6 +35,7 @@ pub mod roster;
 pub mod seam;
 pub mod selection;
 pub mod signed;
+pub mod site;
 pub mod slice;
 pub mod time;
 pub mod tree;

@@ -1,6 +1,6 @@
-//! The one task that owns the machines. It waits for what happens, asks a machine, and has done what it decides.
+//! The one task that owns the [`SiteMachine`]. It passes events to the machine, and carries out its effects.
 //!
-//! Owns the machines, the shelf, the connections and the reconciliations that are on. It never waits for a peer: what
+//! It also owns the shelf, the connections and the streams of reconciliations. It never waits for a peer: what
 //! goes out is queued, and what finds its queue full is left to reconciliation, which is the guarantee.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,33 +9,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::broadcast::{self, Broadcast, RecordArrival};
+use protocol::broadcast::RecordArrival;
 use protocol::draw::SeededRandom;
-use protocol::holdings::{HoldingState, Holdings};
+use protocol::holdings::HoldingState;
 use protocol::identity::NodeKey;
-use protocol::overlay::{Overlay, RememberedPeer, Slots};
-use protocol::presence::{self, Presence, ProcessLife};
-use protocol::reconcile::Meetings;
-use protocol::record::{MeshId, RecordId, ScopeId};
+use protocol::overlay::RememberedPeer;
+use protocol::presence;
+use protocol::record::{RecordId, ScopeId};
 use protocol::roster::Roster;
+use protocol::site::{ReconcileId, SiteInput, SiteMachine, SitePlan, WaitingRecords};
 use tokio::sync::{mpsc, watch};
 
 use super::absence::Absences;
 use super::book::Book;
-use super::conn::{Carrier, Conn, ConnId};
+use super::conn::{Carrier, Conn, ConnId, Out};
 use super::keeper::{self, Keeper};
-use super::meet::On;
-use super::meeting::Waiting;
 use super::mirror::Mirror;
 use super::reach::Way;
 use super::shelf::Shelf;
 use super::swaps::Swaps;
-use super::unkept::Unkept;
 use super::usage::{AuthorUsage, Limited};
-use super::{Command, Event, MemberParts, MeshSnapshot, Network, SitePresence};
+use super::{Command, Event, MemberParts, MeshSnapshot, Network, SitePresence, Which};
 use crate::beacon::NearbySite;
 use crate::endpoint::{Arrival, PeerAddress};
-use crate::guard::Guards;
+use crate::guard::{Guard, Guards};
 use crate::hello::{AdmittedPeer, HelloError, PeerReception};
 use crate::link::{CloseCode, Lane, Link, LinkEnd, LinkFigures, LinkTransport};
 use crate::ports::{PeerTerms, RecordInfo, SavedPeers};
@@ -81,26 +78,17 @@ pub(super) type Shared = Arc<dyn Roster + Send + Sync>;
 /// See the module.
 pub(super) struct Actor {
     pub(super) me: NodeKey,
-    pub(super) mesh: MeshId,
     pub(super) carrier: Carrier,
     pub(super) network: Arc<dyn Network>,
     pub(super) roster: Shared,
-    pub(super) overlay: Overlay,
-    pub(super) cast: Broadcast,
-    pub(super) presence: Presence,
-    pub(super) holdings: Holdings,
+    pub(super) site: SiteMachine,
     pub(super) shelf: Shelf,
     pub(super) usage: AuthorUsage,
     /// As of the last tick.
     pub(super) limited: Limited,
-    pub(super) waiting: Waiting,
-    pub(super) turns: Meetings,
-    pub(super) meetings: BTreeMap<(NodeKey, bool), On>,
-    /// How many reconciliations this site began.
-    pub(super) begun: u64,
-    /// Who gave much of which nobody was told, and when the last of it was kept.
-    pub(super) untold: Option<(NodeKey, Duration)>,
-    pub(super) next_meet: Duration,
+    pub(super) waiting: WaitingRecords,
+    /// The queues of the running reconciliations.
+    pub(super) streams: BTreeMap<ReconcileId, mpsc::Sender<Out>>,
     pub(super) draw: SeededRandom,
     pub(super) conns: BTreeMap<NodeKey, Conn>,
     /// Handed to the keeper and not yet answered for.
@@ -110,8 +98,6 @@ pub(super) struct Actor {
     pub(super) agreed: Option<Duration>,
     /// When a reconciliation ended of which these records are not kept yet.
     agreeing: Option<(Duration, BTreeSet<RecordId>)>,
-    /// Whether what comes can be kept.
-    pub(super) unkept: Unkept,
     pub(super) passive: Vec<RememberedPeer>,
     /// Where peers see this site.
     pub(super) mirror: Mirror,
@@ -143,7 +129,7 @@ pub(super) struct Actor {
 }
 
 impl Actor {
-    /// Reads the store and makes the machines.
+    /// Reads the store and makes the machine.
     pub(super) async fn open(
         parts: MemberParts,
         guards: Guards,
@@ -151,7 +137,7 @@ impl Actor {
         events: mpsc::Sender<Event>,
     ) -> io::Result<Self> {
         let MemberParts { secret, mesh, network, store, services, giver, seeds, beacon: _, clock, entropy } = parts;
-        let seeds_of_machines = || {
+        let seed = || {
             let mut seed = [0; 32];
             entropy.fill(&mut seed);
             seed
@@ -173,16 +159,10 @@ impl Actor {
         }
         let memory = store.recall().await?;
         let now = clock.monotonic();
-        let metered = roster.place(&secret.key()).is_some_and(|place| place.is_metered);
-        let (slots, plan) = if metered {
-            (Slots::metered(), broadcast::BroadcastPlan::metered())
-        } else {
-            (Slots::usual(), broadcast::BroadcastPlan::usual())
-        };
-        let mut draw = SeededRandom::new(seeds_of_machines());
-        let life = ProcessLife { start: clock.now(), number: draw.bits() };
-        let mut overlay = Overlay::new(slots, seeds_of_machines());
-        overlay.recall(memory.passive.clone());
+        let me = secret.key();
+        let mut plan = SitePlan::new(ScopeId::trust(&mesh), roster.place(&me).is_some_and(|place| place.is_metered));
+        plan.checks_rights = guards.has(Guard::Rights);
+        let site = SiteMachine::new(secret, plan, memory.passive.clone(), now, clock.now(), seed());
         let mut book = Book::new(memory.addresses);
         for (peer, addresses) in seeds {
             book.told(peer, &addresses, now);
@@ -197,35 +177,24 @@ impl Actor {
             waiting: BTreeMap::new(),
         };
         tasks.spawn("records on their way in", keeping.run(events.clone()));
-        let me = secret.key();
         let carrier = Carrier { store, services, giver, clock, guards, tasks, events, keeper };
-        let next_meet = now + super::meet::first(&mut draw);
         Ok(Self {
             me,
-            mesh,
             carrier,
             network,
             roster,
-            overlay,
-            cast: Broadcast::new(plan, seeds_of_machines()),
-            presence: Presence::new(secret.clone(), presence::PresencePlan::default(), seeds_of_machines()),
-            holdings: Holdings::new(secret, life, seeds_of_machines()),
+            site,
             shelf,
             usage,
             limited: Limited::default(),
-            waiting: Waiting::default(),
-            turns: Meetings::default(),
-            meetings: BTreeMap::new(),
-            begun: 0,
-            untold: None,
-            next_meet,
-            draw,
+            waiting: WaitingRecords::default(),
+            streams: BTreeMap::new(),
+            draw: SeededRandom::new(seed()),
             conns: BTreeMap::new(),
             arriving: BTreeSet::new(),
             blamed: BTreeMap::new(),
             agreed: None,
             agreeing: None,
-            unkept: Unkept::default(),
             passive: memory.passive,
             mirror: Mirror::new(guards),
             swaps: Swaps::default(),
@@ -254,7 +223,7 @@ impl Actor {
         let clock = Arc::clone(&self.carrier.clock);
         loop {
             let now = clock.monotonic();
-            let due = self.cast.due(now).map_or(self.next_tick, |due| due.min(self.next_tick));
+            let due = self.site.due(now).map_or(self.next_tick, |due| due.min(self.next_tick));
             if due <= now {
                 self.tick(now);
                 continue;
@@ -285,13 +254,12 @@ impl Actor {
             self.linked = if self.conns.is_empty() { self.linked } else { now };
             self.tick_limits(now);
             self.tell_of_this_site(now);
-            self.tick_gossip(now);
-            self.tick_meetings(now);
+            self.drive(SiteInput::Tick, now);
             self.try_quic(now);
             self.keep_memory(now);
             self.observe(now);
         } else {
-            self.tick_cast(now);
+            self.drive(SiteInput::Wake, now);
         }
     }
 
@@ -300,8 +268,8 @@ impl Actor {
         let control = self.conns.values().map(|conn| conn.link.measure(now));
         let blob = self.network.blob_links().into_iter().map(|link| link.measure(now));
         self.figures = super::traffic::by_peer(control, blob);
-        for site in self.presence.sites() {
-            self.absences.look(*site, self.presence.is_lost(site), !self.conns.is_empty(), now);
+        for site in self.site.presence.sites() {
+            self.absences.look(*site, self.site.presence.is_lost(site), !self.conns.is_empty(), now);
         }
     }
 
@@ -317,21 +285,21 @@ impl Actor {
         if fields.last_error.is_empty() {
             fields.last_error = self.slowed_neighbour().unwrap_or_default();
         }
-        let was_doubled = std::mem::replace(&mut self.is_doubled, self.presence.is_doubled(now));
+        let was_doubled = std::mem::replace(&mut self.is_doubled, self.site.presence.is_doubled(now));
         if self.is_doubled {
             DOUBLED.clone_into(&mut fields.last_error);
             if !was_doubled {
                 tracing::error!("{DOUBLED}");
             }
         }
-        if self.presence.publish(fields, now, self.carrier.clock.now()).is_err() {
+        if self.site.presence.publish(fields, now, self.carrier.clock.now()).is_err() {
             tracing::warn!("this site's status is too long to publish");
         }
     }
 
     /// All that another site has is here, or on its way to the disk.
     pub(super) fn agrees(&mut self, now: Duration) {
-        if self.unkept.since().is_some() {
+        if self.site.store_failing_since().is_some() {
             // What it lacks can't be kept.
         } else if self.arriving.is_empty() {
             self.agreed = Some(now);
@@ -343,7 +311,7 @@ impl Actor {
     /// When this site last held all that another does.
     fn agreed(&self) -> Option<Duration> {
         let agreed = self.agreed?;
-        Some(self.unkept.since().map_or(agreed, |since| agreed.min(since)))
+        Some(self.site.store_failing_since().map_or(agreed, |since| agreed.min(since)))
     }
 
     fn keep_memory(&mut self, now: Duration) {
@@ -381,19 +349,22 @@ impl Actor {
             Event::Declined(id, peer, declined) if self.is_current(id, &peer) => {
                 self.hear_declined(peer, declined, now)
             }
-            Event::MeetAsked(which, out) if self.is_current(which.conn, &which.peer) => self.meet_asked(which, out),
-            Event::MeetHeard(which, part) if self.is_on(&which) => {
-                self.meet_heard(which.peer, which.began, &part, now);
+            Event::MeetAsked(which, out) if self.is_live(&which) => {
+                self.streams.insert(which.id, out);
+                self.drive(SiteInput::ReconcileRequested(which.id), now);
+            }
+            Event::MeetHeard(which, frame) if self.is_live(&which) => {
+                self.drive(SiteInput::ReconcileReceived(which.id, &frame), now);
             }
             Event::MeetRecords(which, records) => {
-                if self.is_on(&which) {
-                    self.meet_records(which.peer, which.began, now);
+                if self.is_live(&which) {
+                    self.drive(SiteInput::ReconcileProgressed(which.id), now);
                 }
                 self.arriving.extend(records);
             }
-            Event::MeetGone(which) if self.is_on(&which) => self.meet_gone(which.peer, which.began),
-            Event::LaneSent(which, lane) if self.is_on(&which) => {
-                self.lane_sent(which.peer, which.began, lane, now);
+            Event::MeetGone(which) if self.is_live(&which) => self.drive(SiteInput::ReconcileAborted(which.id), now),
+            Event::LaneSent(which, lane) if self.is_live(&which) => {
+                self.drive(SiteInput::LaneSent(which.id, lane), now)
             }
             Event::Heard(..)
             | Event::Wrong(..)
@@ -404,10 +375,7 @@ impl Actor {
             | Event::LaneSent(..) => {}
             Event::Kept(outcome) => self.kept(outcome, now),
             Event::Written(some, place) => self.written(&some, place, now),
-            Event::Answer { peer, id, had } => {
-                let effect = self.holdings.answer(peer, id, &had);
-                self.on_holdings(vec![effect]);
-            }
+            Event::Answer { peer, id, had } => self.drive(SiteInput::QueryAnswered { peer, id, had: &had }, now),
             Event::Where(site, reply) => {
                 let mut known = self.addresses(&site);
                 known.truncate(MAX_TOLD);
@@ -435,7 +403,7 @@ impl Actor {
             Command::Picture(reply) => drop(reply.send(self.picture(now))),
             Command::Figures(reply) => drop(reply.send(Arc::clone(&self.figures))),
             Command::Claimed(site, images, reply) => {
-                let state = |(scope, image)| self.holdings.images(scope, site)?.get(&image).copied();
+                let state = |(scope, image)| self.site.holdings.images(scope, site)?.get(&image).copied();
                 drop(reply.send(images.into_iter().map(|one| state(one) == Some(HoldingState::Complete)).collect()));
             }
             Command::Candidates(scope, digests, reply) => {
@@ -447,8 +415,8 @@ impl Actor {
             }
             Command::There(most, reply) => drop(reply.send(self.some_there(most, now))),
             Command::IsAt(site, addresses) => self.book.told(site, &addresses, now),
-            Command::Misled(peer, scope, asked, had) => self.holdings.answered(peer, scope, asked, had, now),
-            Command::Hold(scope, image, holding) => drop(self.holdings.hold(scope, image, holding)),
+            Command::Misled(peer, scope, asked, had) => self.site.holdings.answered(peer, scope, asked, had, now),
+            Command::Hold(scope, image, holding) => drop(self.site.holdings.hold(scope, image, holding)),
             Command::Has(record, reply) => drop(reply.send(self.shelf.has(&record))),
             Command::Farewell(reply) => {
                 self.conns.values().for_each(|conn| conn.link.close(CloseCode::STOPS));
@@ -460,7 +428,7 @@ impl Actor {
 
     fn some_there(&mut self, most: usize, now: Duration) -> Vec<(NodeKey, Vec<PeerAddress>)> {
         let roster = Arc::clone(&self.roster);
-        let is_there = |site: &NodeKey| self.conns.contains_key(site) || self.presence.is_fresh(site, now);
+        let is_there = |site: &NodeKey| self.conns.contains_key(site) || self.site.presence.is_fresh(site, now);
         let all = (0..roster.count()).filter_map(|number| roster.nth(number));
         let mut there: Vec<NodeKey> = all.filter(|site| *site != self.me && is_there(site)).collect();
         let most = most.min(there.len());
@@ -475,18 +443,19 @@ impl Actor {
 
     fn picture(&mut self, now: Duration) -> MeshSnapshot {
         let keys: BTreeSet<NodeKey> = (0..self.roster.count()).filter_map(|number| self.roster.nth(number)).collect();
-        let neighbours: BTreeSet<NodeKey> = self.overlay.neighbours().map(|(peer, _)| *peer).collect();
+        let neighbours: BTreeSet<NodeKey> = self.site.neighbours().collect();
         let alone = self.conns.is_empty().then(|| now.saturating_sub(self.linked));
         let is_alone = alone.is_some_and(|time| time >= ALONE);
-        let is_there = |key: &NodeKey| !is_alone && self.presence.is_fresh(key, now) && !self.presence.is_lost(key);
+        let is_there =
+            |key: &NodeKey| !is_alone && self.site.presence.is_fresh(key, now) && !self.site.presence.is_lost(key);
         let site = |key: NodeKey| SitePresence {
-            seen: self.presence.seen(&key, now),
-            status: self.presence.status(&key).cloned(),
+            seen: self.site.presence.seen(&key, now),
+            status: self.site.presence.status(&key).cloned(),
             fresh: key == self.me || is_there(&key),
             neighbour: neighbours.contains(&key),
             link: self.conns.get(&key).map(|conn| (conn.link.path(), conn.link.remote())),
             blamed: self.blamed.get(&key).copied(),
-            is_lost: self.presence.is_lost(&key),
+            is_lost: self.site.presence.is_lost(&key),
             absence: self.absences.of(&key, now),
             key,
         };
@@ -508,9 +477,14 @@ impl Actor {
         self.conns.get(peer).is_some_and(|conn| conn.id == id)
     }
 
+    /// Whether the stream of a reconciliation belongs to the current connection.
+    fn is_live(&self, which: &Which) -> bool {
+        self.is_current(which.conn, &which.id.peer)
+    }
+
     /// Where to try: what worked, then what the site says of itself.
     pub(super) fn addresses(&mut self, peer: &NodeKey) -> Vec<PeerAddress> {
-        if let Some(status) = self.presence.status(peer) {
+        if let Some(status) = self.site.presence.status(peer) {
             let said: Vec<PeerAddress> = status.fields.addresses.iter().filter_map(|text| text.parse().ok()).collect();
             let now = self.now();
             self.book.told(*peer, &said, now);
@@ -547,8 +521,7 @@ impl Actor {
         }
         if addresses.is_empty() {
             self.dialling.remove(&peer);
-            let effects = self.overlay.dial_failed(peer, now, &*Arc::clone(&self.roster));
-            return self.on_overlay(effects, now);
+            return self.drive(SiteInput::DialFailed(peer), now);
         }
         // Not noted before it worked: whoever was wrong is not believed a second time.
         let through = self.way(&peer).through;
@@ -587,8 +560,7 @@ impl Actor {
                 self.absences.dial_failed(peer, why, self.book.of(&peer), now);
                 self.hear_refusal(peer, &why);
                 if is_wanted && !self.conns.contains_key(&peer) {
-                    let effects = self.overlay.dial_failed(peer, now, &*Arc::clone(&self.roster));
-                    self.on_overlay(effects, now);
+                    self.drive(SiteInput::DialFailed(peer), now);
                 }
             }
         }
@@ -624,7 +596,7 @@ impl Actor {
             if is_young && known.link.end().is_none() && rank(known.link.is_dialled()) && !rank(dialled) {
                 return link.close(CloseCode::DONE);
             }
-            let (id, is_alive) = (known.id, known.link.end().is_none());
+            let is_alive = known.link.end().is_none();
             if let (Some(old), Some(new)) = (known.link.remote(), link.remote())
                 && known.link.path() == link.path()
                 && is_alive
@@ -633,7 +605,8 @@ impl Actor {
             {
                 self.swaps.swapped(peer, old, new, now);
             }
-            self.leave(peer, id);
+            self.leave(&peer, CloseCode::DONE);
+            self.drive(SiteInput::Dropped(peer), now);
         }
         self.dialling.remove(&peer);
         self.refused_by.remove(&peer);
@@ -646,20 +619,15 @@ impl Actor {
         self.look_into_mirror(&link);
         let conn = self.carrier.start(self.serial, link, now);
         self.conns.insert(peer, conn);
-        let roster = Arc::clone(&self.roster);
-        let effects = self.overlay.connected(peer, dialled, now, &*roster);
-        self.on_overlay(effects, now);
+        self.drive(SiteInput::Connected { peer, dialled }, now);
     }
 
-    /// Ends a connection without a word to the overlay.
-    fn leave(&mut self, peer: NodeKey, id: ConnId) {
-        if self.is_current(id, &peer) {
-            if let Some(conn) = self.conns.remove(&peer) {
-                conn.link.close(CloseCode::DONE);
-            }
-            self.mirror.forget(&peer);
-            self.meetings_end(&peer);
+    /// Closes the connection to a peer, if there is one.
+    fn leave(&mut self, peer: &NodeKey, code: CloseCode) {
+        if let Some(conn) = self.conns.remove(peer) {
+            conn.link.close(code);
         }
+        self.mirror.forget(peer);
     }
 
     fn closed(&mut self, id: ConnId, peer: NodeKey, now: Duration) {
@@ -671,11 +639,10 @@ impl Actor {
             let heard = self.conns.get(&peer).filter(|_| end == LinkEnd::Lost).map(|conn| conn.link.last_heard());
             self.absences.link_ended(peer, end, heard.unwrap_or(now));
         }
-        self.leave(peer, id);
-        let effects = self.overlay.closed(peer, now, &*Arc::clone(&self.roster));
-        self.on_overlay(effects, now);
+        self.leave(&peer, CloseCode::DONE);
+        self.drive(SiteInput::Closed(peer), now);
         match end {
-            Some(LinkEnd::Theirs(CloseCode::STOPS)) => self.presence.lost(&peer, now),
+            Some(LinkEnd::Theirs(CloseCode::STOPS)) => self.site.presence.lost(&peer, now),
             Some(LinkEnd::Theirs(code)) => self.hear_refusal(peer, &HelloError::RefusedByPeer(code)),
             Some(LinkEnd::Lost) => self.sound(peer),
             Some(LinkEnd::Ours(_)) | None => {}
@@ -703,7 +670,7 @@ impl Actor {
                 tracing::info!(?peer, %why, "a site is lost: its link broke, and it can't be reached");
                 self.absences.dial_failed(peer, why, self.book.of(&peer), now);
                 self.hear_refusal(peer, &why);
-                self.presence.lost(&peer, now);
+                self.site.presence.lost(&peer, now);
             }
         }
     }
@@ -722,11 +689,7 @@ impl Actor {
     /// The overlay wants no connection to that peer.
     pub(super) fn close(&mut self, peer: &NodeKey, code: CloseCode) {
         self.dialling.remove(peer);
-        if let Some(conn) = self.conns.remove(peer) {
-            conn.link.close(code);
-        }
-        self.mirror.forget(peer);
-        self.meetings_end(peer);
+        self.leave(peer, code);
     }
 
     /// The peer did wrong: it is named in the log and in the picture, and cut off.
@@ -789,13 +752,12 @@ impl Actor {
         for peer in ended {
             self.network.drop_peer(&peer);
             self.close(&peer, CloseCode::DROPPED);
+            self.drive(SiteInput::Dropped(peer), now);
         }
         // A site that fetches blobs need not be a neighbour.
         let has_ended = |link: &Link| before.place(&link.peer()).is_some() && roster.place(&link.peer()).is_none();
         self.network.blob_links().into_iter().filter(has_ended).for_each(|link| link.close(CloseCode::DROPPED));
-        self.cast.roster_changed(&self.shelf, &*roster);
-        let effects = self.overlay.roster_changed(now, &*roster);
-        self.on_overlay(effects, now);
+        self.drive(SiteInput::RosterChanged, now);
     }
 
     fn read(&mut self, place: u64) {
@@ -830,10 +792,10 @@ impl Actor {
             conn.declines.is_ahead |= is_ahead;
         }
         if failed {
-            self.unkept.failed(from, now);
+            self.site.store_failed(from, now);
             self.agreeing = None;
         } else if !kept.is_empty() {
-            self.unkept.kept();
+            self.site.store_succeeded();
         }
         for id in kept.iter().map(|stored| &stored.notice.id).chain(&refused) {
             self.arriving.remove(id);
@@ -844,7 +806,7 @@ impl Actor {
         if let Some((at, _)) = self.agreeing.take_if(|(_, left)| left.is_empty()) {
             self.agreed = self.agreed.max(Some(at));
         }
-        refused.iter().for_each(|id| self.cast.refused(id));
+        refused.iter().for_each(|id| self.site.refused(id));
         if let Some(waiting) = waiting {
             self.waiting = waiting;
         }
@@ -856,24 +818,15 @@ impl Actor {
 
     /// These are durable here: on the shelf, and on to the neighbours.
     fn on_shelf(&mut self, stored: &[RecordInfo], came: RecordArrival, now: Duration) {
-        let fresh: Vec<&RecordInfo> = stored.iter().filter(|stored| self.shelf.insert(stored)).collect();
-        fresh.iter().filter(|stored| stored.author == self.me).for_each(|stored| self.usage.count(stored, false));
-        if let RecordArrival::Bulk(peer) | RecordArrival::Reconciled(peer) = came
-            && !fresh.is_empty()
-        {
-            self.turns.received(peer, fresh.len(), now);
-            if came == RecordArrival::Bulk(peer) {
-                self.untold = Some((peer, now));
+        let mut notices = Vec::with_capacity(stored.len());
+        for record in stored {
+            let is_new = self.shelf.insert(record);
+            if is_new && record.author == self.me {
+                self.usage.count(record, false);
             }
+            notices.push((record.notice, is_new));
         }
-        // The machine waits for word on each it handed out, also on one that came twice.
-        let told = if matches!(came, RecordArrival::Pushed(_)) { stored.iter().collect() } else { fresh };
-        if told.is_empty() {
-            return;
-        }
-        let notices: Vec<_> = told.into_iter().map(|stored| stored.notice).collect();
-        let effects = self.cast.took(&notices, came, now, &*Arc::clone(&self.roster));
-        self.on_cast(effects, now);
+        self.drive(SiteInput::Stored(&notices, came), now);
     }
 
     /// Puts a frame into the queue of a stream; whether there was room.

@@ -8,16 +8,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::broadcast::{EncodedRecord, MAX_REPORTED, RecordArrival};
-use protocol::reconcile::Item;
+use protocol::reconcile::{ExchangeInitiator, Item};
 use protocol::record::{ScopeId, UnverifiedRecord};
 use protocol::seam::Clock;
+use protocol::site::{ReconcileFrame, ReconcileId};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::decline::{self, Declines};
 use super::keeper::{self, Job};
 use super::reach::{ASK_TIME, Introductions, QUIC_AFTER, Question};
-use super::wire::{self, Part};
-use super::{Event, Stream, Which};
+use super::{Event, Stream, Which, wire};
 use crate::exchange::{BlobServer, LinkBlobServer, is_about_blobs};
 use crate::guard::{Guard, Guards};
 use crate::link::{CloseCode, Exchange, Link, LinkTransport, Recv, Send};
@@ -70,7 +70,7 @@ pub(super) struct Conn {
 /// What is to go out on the stream of a reconciliation.
 #[derive(Debug)]
 pub(super) enum Out {
-    Part(Part),
+    Frame(ReconcileFrame),
     /// Records, and word to the actor when they have left.
     Records(u8, ScopeId, Vec<Item>),
 }
@@ -182,7 +182,8 @@ impl Carrier {
             } else if head == wire::MEET {
                 let (out, queue) = mpsc::channel(MEET_QUEUE);
                 meetings += 1;
-                let which = Which { conn: id, peer, began: false, number: meetings };
+                let initiator = ExchangeInitiator::There;
+                let which = Which { conn: id, id: ReconcileId { peer, initiator, number: meetings } };
                 if self.events.send(Event::MeetAsked(which, out)).await.is_err() {
                     break;
                 }
@@ -269,12 +270,12 @@ impl Carrier {
     }
 
     async fn read_meeting(self, which: Which, mut recv: Recv, places: Arc<Semaphore>) {
-        let Which { conn, peer, .. } = which;
+        let (conn, peer) = (which.conn, which.id.peer);
         let mut count = 0;
         loop {
             let event = match recv.next_within(wire::MAX_PART).await {
-                Ok(Some(frame)) => match Part::decode(&frame) {
-                    Some(Part::Records(bytes)) => {
+                Ok(Some(frame)) => match ReconcileFrame::decode(&frame) {
+                    Some(ReconcileFrame::Records(bytes)) => {
                         let Some(parcels) = parcels(&bytes) else {
                             let wrong = "unreadable records during reconciliation";
                             drop(self.events.send(Event::Wrong(conn, peer, wrong)).await);
@@ -311,21 +312,21 @@ impl Carrier {
     async fn write_meeting(self, which: Which, mut send: Send, mut queue: mpsc::Receiver<Out>) {
         while let Some(out) = queue.recv().await {
             match out {
-                Out::Part(part) => {
-                    if send.send(part.encode()).await.is_err() {
+                Out::Frame(part) => {
+                    if send.send(part.encode().into()).await.is_err() {
                         return;
                     }
                 }
                 Out::Records(lane, scope, items) => {
                     for some in items.chunks(LOADED) {
                         // Rights may have ended since the run began.
-                        if self.guards.has(Guard::Rights) && !self.store.roster().may_hold(&which.peer, &scope) {
+                        if self.guards.has(Guard::Rights) && !self.store.roster().may_hold(&which.id.peer, &scope) {
                             break;
                         }
                         let ids = some.iter().map(|(_, id)| *id).collect();
                         let Ok(sheets) = self.store.sheets(ids).await else { return };
                         for part in wire::records(sheets) {
-                            if send.send(part.encode()).await.is_err() {
+                            if send.send(part.encode().into()).await.is_err() {
                                 return;
                             }
                         }

@@ -8,16 +8,16 @@ use std::time::Duration;
 
 use protocol::allowance::LIMIT_LABEL;
 use protocol::identity::NodeKey;
-use protocol::reconcile::Item;
+use protocol::reconcile::{ExchangeInitiator, Item};
 use protocol::record::{HybridTime, ScopeId, TOLERATED_AHEAD};
+use protocol::site::{AuthorAccount, OmittedRecords};
 use protocol::{Timestamp, canonical};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
 
 use super::actor::Actor;
 use super::conn::ConnId;
-use super::shelf::Omitted;
-use super::usage::{Account, RecordLimitState, weight};
+use super::usage::{Limited, RecordLimitState, weight};
 use super::{Event, wire};
 use crate::link::{Exchange, Link};
 
@@ -36,7 +36,7 @@ const CREDIT_STEP: u64 = 16 * 1024;
 pub(super) struct Declined {
     horizon: Option<Horizon>,
     /// Accounts of which it accepts endorsed records only.
-    full: BTreeSet<Account>,
+    full: BTreeSet<AuthorAccount>,
     /// The weight of the peer's own records that it accepts now.
     credit: Option<u64>,
 }
@@ -68,6 +68,24 @@ pub(super) struct Declines {
     pub(super) is_ahead: bool,
 }
 
+impl Declines {
+    /// The records that a reconciliation over this connection leaves out.
+    ///
+    /// The side that begins chooses the accounts: those that are full there. So a flood can't crowd out other records,
+    /// and a peer that still has room gets the flood's share when it begins itself.
+    pub(super) fn omitted(&self, initiator: ExchangeInitiator, limited: &Limited) -> OmittedRecords {
+        let Some(heard) = &self.heard else { return OmittedRecords::default() };
+        OmittedRecords {
+            after: heard.horizon.map(|horizon| horizon.holds),
+            accounts: if initiator == ExchangeInitiator::Here { full_accounts(limited) } else { BTreeSet::new() },
+        }
+    }
+}
+
+fn full_accounts(limited: &Limited) -> BTreeSet<AuthorAccount> {
+    limited.full.iter().take(MAX_ACCOUNTS).copied().collect()
+}
+
 impl Actor {
     /// Finds who is at a limit, logs changes, and tells the peers.
     pub(super) fn tick_limits(&mut self, now: Duration) {
@@ -93,7 +111,7 @@ impl Actor {
         let due = self.carrier.clock.now().plus(TOLERATED_AHEAD).0;
         let accepts = HybridTime::at(Timestamp((due / HORIZON_STEP + 1).saturating_mul(HORIZON_STEP)));
         let horizon = Horizon { accepts, holds: accepts.max(self.shelf.newest()) };
-        let full = self.full_accounts();
+        let full = full_accounts(&self.limited);
         for (peer, conn) in &mut self.conns {
             let declined = Declined {
                 horizon: conn.declines.is_ahead.then_some(horizon),
@@ -112,10 +130,6 @@ impl Actor {
         }
     }
 
-    fn full_accounts(&self) -> BTreeSet<Account> {
-        self.limited.full.iter().take(MAX_ACCOUNTS).copied().collect()
-    }
-
     /// A line for this site's status. Only neighbours see an author's rate, and the operator may look elsewhere.
     pub(super) fn slowed_neighbour(&self) -> Option<String> {
         let site = self.limited.credits.keys().find_map(|author| self.roster.site_name(author))?;
@@ -129,21 +143,9 @@ impl Actor {
     pub(super) fn hear_declined(&mut self, peer: NodeKey, declined: Declined, now: Duration) {
         let Some(conn) = self.conns.get_mut(&peer) else { return };
         if conn.declines.heard.as_ref().is_some_and(|before| declined.is_wider_than(before)) {
-            self.turns.want(peer, Duration::ZERO, now);
+            self.site.reconcile_soon(peer, now);
         }
         conn.declines.heard = Some(declined);
-    }
-
-    /// What a reconciliation with this peer leaves out.
-    ///
-    /// The side that begins chooses the accounts: those that are full there. So a flood can't crowd out other records,
-    /// and a peer that still has room gets the flood's share when it begins itself.
-    pub(super) fn omitted(&self, peer: &NodeKey, begins: bool) -> Omitted {
-        let heard = self.conns.get(peer).and_then(|conn| conn.declines.heard.as_ref());
-        Omitted {
-            after: heard.and_then(|heard| heard.horizon).map(|horizon| horizon.holds),
-            accounts: if begins && heard.is_some() { self.full_accounts() } else { BTreeSet::new() },
-        }
     }
 
     /// Removes the items that the peer would decline.

@@ -11,6 +11,7 @@ use protocol::broadcast::EncodedRecord;
 use protocol::canonical;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
+use protocol::site::ReconcileFrame;
 use serde::{Deserialize, Serialize};
 
 use super::stories::{Scene, alone, give, key, open};
@@ -143,7 +144,7 @@ fn nothing_that_is_read_can_be_nested() {
     // Each byte opens another level, wherever there are levels; a reader that went along would run out of stack.
     for byte in 0..=u8::MAX {
         let bytes = Bytes::from(vec![byte; wire::MAX_PART]);
-        if let Some(wire::Part::Records(records)) = wire::Part::decode(&bytes) {
+        if let Some(ReconcileFrame::Records(records)) = ReconcileFrame::decode(&bytes) {
             assert!(wire::read_records(&records).is_none());
         }
         assert!(canonical::decode::<(NodeKey, Vec<PeerAddress>)>(&bytes).is_err());

@@ -13,9 +13,9 @@ use protocol::reconcile::Item;
 use protocol::record::{self, Record, RecordId, ScopeId, StoredRecord, Timeliness, UnverifiedRecord};
 use protocol::roster::Roster;
 use protocol::seam::Clock;
+use protocol::site::WaitingRecords;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
-use super::meeting::Waiting;
 use super::usage::AuthorUsage;
 use crate::guard::{Guard, Guards};
 use crate::ports::{RecordInfo, RecordStore};
@@ -64,7 +64,7 @@ pub(super) struct Outcome {
     /// The sender did wrong.
     pub(super) wrong: Option<&'static str>,
     /// What waits now, when that changed.
-    pub(super) waiting: Option<Waiting>,
+    pub(super) waiting: Option<WaitingRecords>,
     /// The store took nothing.
     pub(super) failed: bool,
     /// A record was too far ahead to be taken now.
@@ -338,7 +338,7 @@ impl Keeper {
         }
     }
 
-    fn named(&self) -> Waiting {
+    fn named(&self) -> WaitingRecords {
         let mut named: BTreeMap<ScopeId, Vec<Item>> = BTreeMap::new();
         for (item, early) in &self.waiting {
             named.entry(early.record.record.scope()).or_default().push(*item);

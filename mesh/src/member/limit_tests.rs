@@ -5,11 +5,12 @@ use std::time::Duration;
 use protocol::allowance::{DEFAULT_LIMIT, RECORD_WEIGHT, RecordAllowance};
 use protocol::broadcast::EncodedRecord;
 use protocol::record::{RecordId, ScopeId};
+use protocol::site::{AuthorAccount, OmittedRecords};
 
 use super::RecordLimitState::{self, Full, Near, ScopesFull, Slowed, TrustFull};
-use super::shelf::{Omitted, Shelf};
+use super::shelf::Shelf;
 use super::stories::{Scene, alone, give, key, open};
-use super::usage::{Account, AuthorUsage};
+use super::usage::AuthorUsage;
 use crate::guard::Guards;
 use crate::ports::{RecordInfo, RecordStore as _};
 use crate::stage::settled;
@@ -193,7 +194,7 @@ async fn omitted_records_leave_the_roots_as_if_they_were_not_there() {
     let mut scene = alone(None).await;
     let (trust, roster) = (ScopeId::trust(&scene.mesh), scene.stores[0].roster());
     let after = Some(scene.record(1, open(), b"", 5 * HOUR).record.time());
-    let omitted = Omitted { after, accounts: [Account { author: key(2), bears_on_trust: false }].into() };
+    let omitted = OmittedRecords { after, accounts: [AuthorAccount { author: key(2), bears_on_trust: false }].into() };
     let (mut all, mut rest) = (Shelf::new(trust), Shelf::new(trust));
     for (author, scope, hours, stays) in [
         (2, open(), 3, false),

@@ -10,14 +10,12 @@ mod actor;
 mod book;
 mod conn;
 mod decline;
-mod gossip;
+mod driver;
 #[cfg(test)]
 mod hostile;
 mod keeper;
 #[cfg(test)]
 mod limit_tests;
-mod meet;
-mod meeting;
 mod mirror;
 mod reach;
 mod shelf;
@@ -25,7 +23,6 @@ mod shelf;
 mod stories;
 mod swaps;
 mod traffic;
-mod unkept;
 mod usage;
 mod wire;
 
@@ -40,6 +37,7 @@ use bytes::Bytes;
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::record::{MeshId, RecordId, ScopeId, StoredRecord};
 use protocol::seam::{Clock, Entropy};
+use protocol::site::{ReconcileFrame, ReconcileId};
 use protocol::{Digest, presence};
 use tokio::sync::{OnceCell, mpsc, oneshot};
 
@@ -56,7 +54,6 @@ use actor::Actor;
 use conn::{ConnId, Out};
 use reach::{Guide, Way};
 pub use usage::RecordLimitState;
-use wire::Part;
 
 /// How long [`MeshMember::stop`] waits for tasks to see that it is over.
 const FAREWELL: Duration = Duration::from_secs(3);
@@ -142,11 +139,7 @@ enum Stream {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Which {
     conn: ConnId,
-    peer: NodeKey,
-    /// By this side.
-    began: bool,
-    /// Of those that this side or the other began on the connection.
-    number: u64,
+    id: ReconcileId,
 }
 
 /// What happens to the actor.
@@ -159,7 +152,7 @@ enum Event {
     Wrong(ConnId, NodeKey, &'static str),
     Declined(ConnId, NodeKey, decline::Declined),
     MeetAsked(Which, mpsc::Sender<Out>),
-    MeetHeard(Which, Part),
+    MeetHeard(Which, ReconcileFrame),
     /// These are on their way to the keeper.
     MeetRecords(Which, Vec<RecordId>),
     MeetGone(Which),

@@ -10,8 +10,9 @@ use protocol::reconcile::overview::Roots;
 use protocol::reconcile::{DayHashes, Item, Root};
 use protocol::record::{HybridTime, RecordId, ScopeId};
 use protocol::roster::Roster;
+use protocol::site::{AuthorAccount, OmittedRecords, ScopeSnapshot};
 
-use super::usage::Account;
+use super::usage;
 use crate::ports::RecordInfo;
 
 /// Records of a scope that go to a newcomer before the others; of a project that was changed more often the rest comes
@@ -42,22 +43,13 @@ struct Rack {
 struct Reduced {
     end: usize,
     without: Vec<u32>,
-    inventory: Inventory,
-}
-
-/// The records that a reconciliation leaves out.
-#[derive(Debug)]
-pub(super) struct Omitted {
-    /// All that are later than this.
-    pub(super) after: Option<HybridTime>,
-    /// Those of these accounts, unless they are endorsed.
-    pub(super) accounts: BTreeSet<Account>,
+    inventory: ScopeSnapshot,
 }
 
 /// The shelf as one reconciliation sees it.
 pub(super) struct Offered<'a> {
     shelf: &'a mut Shelf,
-    omitted: &'a Omitted,
+    omitted: &'a OmittedRecords,
     roster: &'a dyn Roster,
 }
 
@@ -71,22 +63,13 @@ struct Place {
     urgent: bool,
 }
 
-/// What is held of a scope, as it was when it was asked for.
-#[derive(Clone, Debug)]
-pub(super) struct Inventory {
-    pub(super) root: Root,
-    pub(super) items: Arc<Vec<Item>>,
-    /// See [`protocol::reconcile::Scopes::ahead`].
-    pub(super) ahead: Vec<Item>,
-}
-
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Shelf {
     trust_scope: ScopeId,
     newest: HybridTime,
-    accounts: Vec<Account>,
-    account_numbers: BTreeMap<Account, u32>,
+    accounts: Vec<AuthorAccount>,
+    account_numbers: BTreeMap<AuthorAccount, u32>,
     racks: BTreeMap<ScopeId, Rack>,
     scopes: Vec<ScopeId>,
     numbers: BTreeMap<ScopeId, u32>,
@@ -107,20 +90,15 @@ impl Rack {
         self.accounts.extend(tail.iter().map(|(_, account)| *account));
     }
 
-    fn copy(&mut self) -> Inventory {
+    fn copy(&mut self) -> ScopeSnapshot {
         self.settle();
         let Self { items, days, root, ahead, .. } = self;
         let root = *root.get_or_insert_with(|| days.root(&**items));
-        Inventory { root, items: Arc::clone(items), ahead: ahead.clone() }
+        ScopeSnapshot { root, items: Arc::clone(items), ahead: ahead.clone() }
     }
 }
 
 impl Offered<'_> {
-    /// Whether this site may hold the scope, or can't tell before it has the records.
-    pub(super) fn accepts(&self, scope: &ScopeId) -> bool {
-        self.roster.may_hold(&self.roster.me(), scope)
-    }
-
     /// As [`Shelf::roots`].
     pub(super) fn roots(&mut self, may: impl Fn(&ScopeId) -> bool) -> Roots {
         let scopes: Vec<ScopeId> = self.shelf.scopes.iter().copied().filter(may).collect();
@@ -129,7 +107,7 @@ impl Offered<'_> {
     }
 
     /// As [`Shelf::copy`].
-    pub(super) fn copy(&mut self, scope: &ScopeId) -> Inventory {
+    pub(super) fn copy(&mut self, scope: &ScopeId) -> ScopeSnapshot {
         let whole = self.shelf.copy(scope);
         let Shelf { racks, accounts, account_numbers, .. } = &mut *self.shelf;
         let Some(rack) = racks.get_mut(scope) else { return whole };
@@ -149,7 +127,7 @@ impl Offered<'_> {
         };
         let items: Vec<Item> =
             whole.items[..end].iter().zip(&rack.accounts).filter(stays).map(|(item, _)| *item).collect();
-        let inventory = Inventory { root: DayHashes::of(&items).root(&items), items: Arc::new(items), ..whole };
+        let inventory = ScopeSnapshot { root: DayHashes::of(&items).root(&items), items: Arc::new(items), ..whole };
         rack.reduced = Some(Reduced { end, without, inventory: inventory.clone() });
         inventory
     }
@@ -169,7 +147,7 @@ impl Shelf {
         }
     }
 
-    pub(super) fn without<'a>(&'a mut self, omitted: &'a Omitted, roster: &'a dyn Roster) -> Offered<'a> {
+    pub(super) fn without<'a>(&'a mut self, omitted: &'a OmittedRecords, roster: &'a dyn Roster) -> Offered<'a> {
         Offered { shelf: self, omitted, roster }
     }
 
@@ -184,7 +162,7 @@ impl Shelf {
     }
 
     /// The account of a record, and its size in bytes.
-    pub(super) fn account_of(&self, id: &RecordId) -> Option<(Account, u32)> {
+    pub(super) fn account_of(&self, id: &RecordId) -> Option<(AuthorAccount, u32)> {
         let place = self.places.get(&ShortRecordId::of(id))?;
         Some((*self.accounts.get(place.account as usize)?, place.bytes))
     }
@@ -203,10 +181,11 @@ impl Shelf {
             self.scopes.push(scope);
             u32::try_from(self.scopes.len() - 1).unwrap_or(u32::MAX)
         });
-        let account = *self.account_numbers.entry(Account::of(stored, &self.trust_scope)).or_insert_with_key(|new| {
-            self.accounts.push(*new);
-            u32::try_from(self.accounts.len() - 1).unwrap_or(u32::MAX)
-        });
+        let account =
+            *self.account_numbers.entry(usage::account(stored, &self.trust_scope)).or_insert_with_key(|new| {
+                self.accounts.push(*new);
+                u32::try_from(self.accounts.len() - 1).unwrap_or(u32::MAX)
+            });
         self.newest = self.newest.max(stored.time);
         self.places.insert(short, Place { rest, scope: number, account, bytes, urgent });
         let rack = self.racks.entry(scope).or_default();
@@ -249,7 +228,7 @@ impl Shelf {
     }
 
     /// The items of a scope; none of one nothing is held of.
-    pub(super) fn copy(&mut self, scope: &ScopeId) -> Inventory {
+    pub(super) fn copy(&mut self, scope: &ScopeId) -> ScopeSnapshot {
         match self.racks.get_mut(scope) {
             Some(rack) => rack.copy(),
             None => Rack::default().copy(),
@@ -315,7 +294,7 @@ mod tests {
                 .map(|one| (one.time, one.notice.id))
                 .collect();
             items.sort_unstable();
-            let Inventory { root, items: held, ahead } = shelf.copy(&ScopeId([scope; 32]));
+            let ScopeSnapshot { root, items: held, ahead } = shelf.copy(&ScopeId([scope; 32]));
             assert_eq!((*held).as_slice(), items.as_slice());
             assert_eq!(ahead.len(), 1, "of each scope one was said to lead");
             assert_eq!(root, DayHashes::of(&items).root(&items));
@@ -341,10 +320,10 @@ mod tests {
     fn a_copy_stays_as_it_was() {
         let mut shelf = empty();
         shelf.insert(&stored(1, 5, 1));
-        let Inventory { root, items, .. } = shelf.copy(&ScopeId([1; 32]));
+        let ScopeSnapshot { root, items, .. } = shelf.copy(&ScopeId([1; 32]));
         shelf.insert(&stored(1, 4, 2));
         assert_eq!(items.len(), 1);
-        let Inventory { root: later, items: more, .. } = shelf.copy(&ScopeId([1; 32]));
+        let ScopeSnapshot { root: later, items: more, .. } = shelf.copy(&ScopeId([1; 32]));
         assert!(later != root && more.len() == 2);
     }
 }

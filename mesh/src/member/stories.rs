@@ -14,11 +14,11 @@ use protocol::record::{
 };
 use protocol::roster::{Audience, Roster, SitePlacement};
 use protocol::seam::Clock;
+use protocol::site::{GossipTopic, ReconcileFrame};
 use protocol::{Digest, presence};
 use tokio::sync::{mpsc, watch};
 
-use super::wire::{self, Part};
-use super::{Dial, MemberParts, MeshMember, Network};
+use super::{Dial, MemberParts, MeshMember, Network, wire};
 use crate::endpoint::{Arrival, PeerAddress};
 use crate::exchange::{self, BlobServer};
 use crate::guard::{Guard, Guards};
@@ -713,7 +713,7 @@ async fn who_was_taken_out_hears_that_others_let_it_in_no_more() {
 pub(super) async fn give(scene: &Scene, sheets: Vec<EncodedRecord>) -> Link {
     let link = scene.stranger(1, 0);
     let (mut send, _recv) = link.open(wire::MEET).await.unwrap();
-    send.send(Part::Records(canonical::encode(&sheets).into()).encode()).await.unwrap();
+    send.send(ReconcileFrame::Records(canonical::encode(&sheets)).encode().into()).await.unwrap();
     scene.pass(Duration::from_secs(1)).await;
     link
 }
@@ -809,21 +809,21 @@ async fn what_has_no_name_here_yet_is_left_for_later_and_nobody_is_blamed() {
 }
 
 /// What a peer is told that reconciles, asking for everything and for a scope it may not hold.
-async fn told(scene: &Scene, scope: ScopeId) -> Vec<(std::mem::Discriminant<Part>, usize)> {
+async fn told(scene: &Scene, scope: ScopeId) -> Vec<(std::mem::Discriminant<ReconcileFrame>, usize)> {
     use protocol::reconcile::{Nonce, Open, ReconcileMessage, overview};
     let link = scene.stranger(2, 0);
     let (mut send, mut recv) = link.open(wire::MEET).await.unwrap();
     let ask = overview::ask(&overview::Roots::new(), Nonce([3; 16]));
-    send.send(Part::Ask(ask.into()).encode()).await.unwrap();
+    send.send(ReconcileFrame::Ask(ask).encode().into()).await.unwrap();
     let root = protocol::reconcile::DayHashes::default().root(&Vec::new());
     let open = ReconcileMessage::Open(Open { scope, root, nonce: Nonce([4; 16]), count: 0, waiting: false });
-    send.send(Part::Session(0, open.encode().into()).encode()).await.unwrap();
+    send.send(ReconcileFrame::Session(0, open.encode()).encode().into()).await.unwrap();
     send.finish().await.unwrap();
     scene.pass(Duration::from_secs(2)).await;
     let mut parts = Vec::new();
     while let Ok(Some(frame)) = recv.next().await {
         // What is said is under nonces; which words they are, and how long, is all that could differ.
-        parts.extend(Part::decode(&frame).map(|part| (std::mem::discriminant(&part), frame.len())));
+        parts.extend(ReconcileFrame::decode(&frame).map(|part| (std::mem::discriminant(&part), frame.len())));
     }
     parts
 }
@@ -849,7 +849,7 @@ async fn a_second_stream_of_a_kind_or_a_word_nobody_knows_ends_the_link() {
     let scene = alone(None).await;
     let link = scene.stranger(1, 0);
     let (mut one, _a) = link.open(wire::TALK).await.unwrap();
-    one.send(wire::talk(wire::Topic::Overlay, &[])).await.unwrap();
+    one.send(wire::talk(GossipTopic::Overlay, &[])).await.unwrap();
     let (_two, _b) = link.open(wire::TALK).await.unwrap();
     scene.within(Duration::from_secs(5), |_| link.end().is_some()).await;
     let link = scene.stranger(2, 0);

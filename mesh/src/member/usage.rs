@@ -12,21 +12,13 @@ use protocol::allowance::{RECORD_WEIGHT, RecordAllowance};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster;
-use serde::{Deserialize, Serialize};
+use protocol::site::AuthorAccount;
 
 use crate::ports::RecordInfo;
 
-/// Records that count against the same total.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Account {
-    pub(super) author: NodeKey,
-    pub(super) bears_on_trust: bool,
-}
-
-impl Account {
-    pub(super) fn of(record: &RecordInfo, trust_scope: &ScopeId) -> Self {
-        Self { author: record.author, bears_on_trust: record.endorses || record.notice.scope == *trust_scope }
-    }
+/// The account against which a record counts.
+pub(super) fn account(record: &RecordInfo, trust_scope: &ScopeId) -> AuthorAccount {
+    AuthorAccount { author: record.author, bears_on_trust: record.endorses || record.notice.scope == *trust_scope }
 }
 
 /// What a record of this size counts.
@@ -99,7 +91,7 @@ impl Used {
 pub(super) struct Limited {
     pub(super) states: BTreeMap<NodeKey, RecordLimitState>,
     /// The accounts of which no more records are accepted.
-    pub(super) full: BTreeSet<Account>,
+    pub(super) full: BTreeSet<AuthorAccount>,
     /// The weight that each slowed author may still send.
     pub(super) credits: BTreeMap<NodeKey, u64>,
 }
@@ -122,7 +114,7 @@ impl AuthorUsage {
 
     /// Counts a newly stored record. `is_direct`: its author sent it.
     pub(super) fn count(&self, record: &RecordInfo, is_direct: bool) {
-        let Account { author, bears_on_trust } = Account::of(record, &self.trust_scope);
+        let AuthorAccount { author, bears_on_trust } = account(record, &self.trust_scope);
         self.authors().entry(author).or_default().add(record, bears_on_trust, is_direct);
     }
 
@@ -135,7 +127,7 @@ impl AuthorUsage {
     ) -> Vec<bool> {
         let (mut authors, mut trial) = (self.authors(), BTreeMap::<NodeKey, Used>::new());
         let fits = |(from, record): (NodeKey, RecordInfo)| {
-            let Account { author, bears_on_trust } = Account::of(&record, &self.trust_scope);
+            let AuthorAccount { author, bears_on_trust } = account(&record, &self.trust_scope);
             let Some(allowance) = roster.allowance(&author) else { return true };
             if author == roster.me() || roster.is_endorsed(&author, &record.notice.scope, &record.notice.id) {
                 return true;
@@ -174,7 +166,7 @@ impl AuthorUsage {
             for bears_on_trust in [false, true] {
                 let full = used.full(&allowance, bears_on_trust);
                 if full.is_some() && author != roster.me() {
-                    limited.full.insert(Account { author, bears_on_trust });
+                    limited.full.insert(AuthorAccount { author, bears_on_trust });
                 }
                 state = state.max(full);
             }

@@ -4,6 +4,7 @@
 //! thousands of records each fit in memory that way; what travels between them are still the records' bytes.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use protocol::broadcast::{EncodedRecord, Notice, NoticeLookup, ShortRecordId};
 use protocol::identity::{NodeKey, NodeSecret};
@@ -12,6 +13,7 @@ use protocol::reconcile::{DayHashes, Item, Items, Root, Span};
 use protocol::record::{
     HybridTime, Incarnation, Position, Record, RecordDraft, RecordId, RecordKey, RecordKind, ScopeId,
 };
+use protocol::site::{OmittedRecords, RecordIndex, ScopeSnapshot};
 use protocol::trust::{Revocation, RevocationVerdict, Target};
 
 /// A record that was written.
@@ -129,6 +131,12 @@ impl Archive {
         self.by_short.get(short).copied()
     }
 
+    /// The number of a record, by its whole id.
+    #[must_use]
+    pub fn number_of(&self, id: &RecordId) -> Option<u32> {
+        self.number(&ShortRecordId::of(id))
+    }
+
     /// How many were written.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -216,33 +224,40 @@ impl Shelf {
     pub const fn is_empty(&self) -> bool {
         self.count == 0
     }
+}
 
-    /// The scopes there are records of and which `may` allows, with their roots.
-    pub fn roots(&mut self, archive: &Archive, may: impl Fn(&ScopeId) -> bool) -> Roots {
-        let mut roots = Roots::new();
-        for (scope, rack) in self.racks.iter_mut().filter(|(scope, _)| may(scope)) {
-            let Rack { order, days, root } = rack;
-            let root = *root.get_or_insert_with(|| days.root(&Ordered { order, archive }));
-            roots.insert(*scope, root);
-        }
-        roots
-    }
-
-    /// The items of a scope, as they are now.
-    #[must_use]
-    pub fn items(&self, scope: &ScopeId, archive: &Archive) -> Vec<Item> {
-        let order = self.racks.get(scope).map(|rack| rack.order.as_slice()).unwrap_or_default();
-        order.iter().map(|number| archive.get(*number).item()).collect()
+impl Rack {
+    fn root(&mut self, archive: &Archive) -> Root {
+        let Self { order, days, root } = self;
+        *root.get_or_insert_with(|| days.root(&Ordered { order, archive }))
     }
 }
 
-/// The records of a site as the broadcast asks for them.
+/// The records of a site, as its machine reads them. No site of a fleet declines records, so none are omitted.
 #[derive(Debug)]
 pub struct On<'a> {
     /// Whose.
-    pub shelf: &'a Shelf,
+    pub shelf: &'a mut Shelf,
     /// All there are.
     pub archive: &'a Archive,
+}
+
+impl RecordIndex for On<'_> {
+    fn scopes(&self) -> Vec<ScopeId> {
+        self.shelf.racks.keys().copied().collect()
+    }
+
+    fn roots(&mut self, _: &OmittedRecords, may: &dyn Fn(&ScopeId) -> bool) -> Roots {
+        let allowed = self.shelf.racks.iter_mut().filter(|(scope, _)| may(scope));
+        allowed.map(|(scope, rack)| (*scope, rack.root(self.archive))).collect()
+    }
+
+    fn snapshot(&mut self, _: &OmittedRecords, scope: &ScopeId) -> ScopeSnapshot {
+        let mut empty = Rack::default();
+        let rack = self.shelf.racks.get_mut(scope).unwrap_or(&mut empty);
+        let items = rack.order.iter().map(|number| self.archive.get(*number).item()).collect();
+        ScopeSnapshot { root: rack.root(self.archive), items: Arc::new(items), ahead: Vec::new() }
+    }
 }
 
 impl NoticeLookup for On<'_> {

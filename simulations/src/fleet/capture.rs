@@ -7,10 +7,10 @@ use protocol::identity::NodeKey;
 use protocol::reconcile::overview::{self, Roots};
 use protocol::reconcile::{Nonce, Root};
 use protocol::record::ScopeId;
+use protocol::site::{GossipTopic, ReconcileFrame};
 
 use super::archive::Archive;
 use super::charter::Charter;
-use super::meeting::Part;
 use super::site::{Out, Site};
 use super::world::Wire;
 
@@ -62,7 +62,12 @@ impl Captor {
     pub fn tick(&mut self, site: &mut Site, charter: &Charter, archive: &Archive) {
         // What its machines wanted is not done, but for the overlay.
         site.out.retain(|out| {
-            matches!(out, Out::Dial(_) | Out::Close(_) | Out::Send(_, Wire::Overlay(_) | Wire::Presence(_)))
+            matches!(
+                out,
+                Out::Dial(_)
+                    | Out::Close(_)
+                    | Out::Send(_, Wire::Gossip(GossipTopic::Overlay | GossipTopic::Presence, _))
+            )
         });
         let Some(&harm) = self.harm.get(&charter.key(site.number)) else { return };
         let peers: Vec<NodeKey> = site.connected.keys().copied().collect();
@@ -101,7 +106,8 @@ impl Captor {
                     }
                     let roots: Roots = scopes.iter().map(|scope| (*scope, Root([0; 32]))).collect();
                     let ask = overview::ask(&roots, Nonce([1; 16]));
-                    site.out.push(Out::Send(peer, Wire::Meet { began: true, part: Part::Ask(ask) }));
+                    site.out
+                        .push(Out::Send(peer, Wire::Meet { began: true, number: 0, frame: ReconcileFrame::Ask(ask) }));
                     for (lane, scope) in (0..).zip(scopes.iter().take(8)) {
                         let open = protocol::reconcile::Open {
                             scope: *scope,
@@ -111,8 +117,8 @@ impl Captor {
                             waiting: false,
                         };
                         let bytes = protocol::reconcile::ReconcileMessage::Open(open).encode();
-                        let part = Part::Session { lane, bytes };
-                        site.out.push(Out::Send(peer, Wire::Meet { began: true, part }));
+                        let frame = ReconcileFrame::Session(lane, bytes);
+                        site.out.push(Out::Send(peer, Wire::Meet { began: true, number: 0, frame }));
                     }
                 }
                 Harm::Babble => {

@@ -135,12 +135,6 @@ impl Charter {
         self.scopes.values()
     }
 
-    /// Scopes a site may hold.
-    #[must_use]
-    pub fn scopes_of(&self, site: SiteNumber) -> Vec<ScopeId> {
-        self.scopes.keys().filter(|scope| self.may(site, scope)).copied().collect()
-    }
-
     /// The narrow audiences a site is in.
     #[must_use]
     pub fn audiences_of(&self, site: SiteNumber) -> Vec<Audience> {

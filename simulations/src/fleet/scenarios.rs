@@ -168,8 +168,8 @@ fn cut_off(fleet: &Fleet) -> f64 {
     let Some(first) = numbers.first() else { return 0.0 };
     let (mut seen, mut open) = (BTreeSet::from([*first]), vec![*first]);
     while let Some(number) = open.pop() {
-        for (peer, _) in fleet.sites[number as usize].overlay.neighbours() {
-            let Some(peer) = fleet.charter.number(peer) else { continue };
+        for peer in fleet.sites[number as usize].machine.neighbours() {
+            let Some(peer) = fleet.charter.number(&peer) else { continue };
             if up(&peer) && seen.insert(peer) {
                 open.push(peer);
             }
@@ -644,8 +644,8 @@ mod tests {
     /// One that withholds is met first and says nothing; the member with the record, told to come back, met others instead.
     #[test]
     fn who_was_told_to_come_back_meets_the_same_site() {
-        assert!(private(Size::Small, Safeguards::default(), 4).iter().all(Finding::is_met));
-        needs_in(4, private, Safeguards { come_back: false, ..Safeguards::default() }, "missing");
+        assert!(private(Size::Small, Safeguards::default(), 13).iter().all(Finding::is_met));
+        needs_in(13, private, Safeguards { come_back: false, ..Safeguards::default() }, "missing");
     }
 
     #[test]

@@ -9,15 +9,16 @@ use std::time::Duration;
 
 use protocol::broadcast::RecordArrival;
 use protocol::identity::NodeKey;
+use protocol::reconcile::ReconcileMessage;
 use protocol::record::{HybridTime, ScopeId};
+use protocol::site::{GossipTopic, ReconcileFrame, ReconcileId, SiteInput};
 use protocol::{Digest, Timestamp};
 
 use super::archive::{Archive, Say};
 use super::capture::Captor;
 use super::charter::{Charter, Safeguards, SiteNumber};
-use super::meeting::Part;
 use super::network::{DIAL, Delays, GIVEN_UP, KEEP_OPEN, SMALL, Traffic, Uplink, wire};
-use super::site::{Out, Site};
+use super::site::{Context, Out, Site};
 use super::watch::Watch;
 use crate::rng::Rng;
 
@@ -29,22 +30,20 @@ const TICK: Duration = Duration::from_secs(1);
 /// What travels over a connection.
 #[derive(Clone, Debug)]
 pub enum Wire {
-    /// Of the overlay.
-    Overlay(Vec<u8>),
+    /// Of the overlay, the presence or the holdings.
+    Gossip(GossipTopic, Vec<u8>),
     /// Of the broadcast.
     Cast(Vec<u8>),
     /// Of the broadcast, on the stream that is read first.
     Urgent(Vec<u8>),
-    /// Of the presence.
-    Presence(Vec<u8>),
-    /// Of the holdings.
-    Holdings(Vec<u8>),
     /// Of a meeting; whether the sender began it.
     Meet {
         /// Whether the sender began it.
         began: bool,
-        /// What.
-        part: Part,
+        /// The number of its stream.
+        number: u64,
+        /// The frame.
+        frame: ReconcileFrame,
     },
 }
 
@@ -53,13 +52,23 @@ impl Wire {
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         match self {
-            Self::Overlay(bytes)
-            | Self::Cast(bytes)
-            | Self::Urgent(bytes)
-            | Self::Presence(bytes)
-            | Self::Holdings(bytes) => bytes,
-            Self::Meet { part, .. } => part.bytes(),
+            Self::Gossip(_, bytes) | Self::Cast(bytes) | Self::Urgent(bytes) => bytes,
+            Self::Meet { frame, .. } => match frame {
+                ReconcileFrame::Ask(bytes)
+                | ReconcileFrame::Answer(bytes)
+                | ReconcileFrame::Session(_, bytes)
+                | ReconcileFrame::Records(bytes) => bytes,
+                ReconcileFrame::Busy | ReconcileFrame::Done | ReconcileFrame::Omit(_) => &[],
+            },
         }
+    }
+
+    /// Whether it serves to find the differences between two sites. No other frame waits for an answer.
+    fn finds_differences(&self) -> bool {
+        if let Self::Meet { frame: ReconcileFrame::Session(_, bytes), .. } = self {
+            return ReconcileMessage::decode(bytes) != Ok(ReconcileMessage::Sent);
+        }
+        matches!(self, Self::Meet { frame: ReconcileFrame::Ask(_) | ReconcileFrame::Answer(_), .. })
     }
 
     fn len(&self) -> usize {
@@ -68,11 +77,11 @@ impl Wire {
 
     const fn class(&self) -> Class {
         match self {
-            Self::Overlay(_) => Class::Overlay,
+            Self::Gossip(GossipTopic::Overlay, _) => Class::Overlay,
             Self::Cast(_) | Self::Urgent(_) => Class::Broadcast,
-            Self::Presence(_) => Class::Presence,
-            Self::Holdings(_) => Class::Holdings,
-            Self::Meet { part: Part::Records(_), .. } => Class::Records,
+            Self::Gossip(GossipTopic::Presence, _) => Class::Presence,
+            Self::Gossip(GossipTopic::Holdings, _) => Class::Holdings,
+            Self::Meet { frame: ReconcileFrame::Records(_), .. } => Class::Records,
             Self::Meet { .. } => Class::Reconcile,
         }
     }
@@ -104,7 +113,7 @@ enum Event {
     Arrive { from: SiteNumber, to: SiteNumber, connection: u64, wire: Wire },
     Established { from: SiteNumber, to: SiteNumber },
     Closed { site: SiteNumber, peer: SiteNumber, connection: u64 },
-    LaneSent { site: SiteNumber, peer: NodeKey, began: bool, lane: u8, connection: u64 },
+    LaneSent { site: SiteNumber, id: ReconcileId, lane: u8, connection: u64 },
 }
 
 #[derive(Debug)]
@@ -258,7 +267,7 @@ impl Fleet {
             Event::Tick(number) => {
                 self.plan(self.now + TICK, Event::Tick(number));
                 self.keep_open(number);
-                self.at(number, |site, charter, archive, now| site.tick(charter, archive, now));
+                self.at(number, |site, at| site.tick(at));
                 if self.sites[number as usize].captured {
                     let Self { captor, sites, charter, archive, .. } = self;
                     captor.tick(&mut sites[number as usize], charter, archive);
@@ -267,7 +276,7 @@ impl Fleet {
             }
             Event::Wake(number) => {
                 self.wakes[number as usize] = None;
-                self.at(number, |site, charter, archive, now| site.wake(charter, archive, now));
+                self.at(number, |site, at| site.wake(at));
             }
             Event::Arrive { from, to, connection, wire } => {
                 if wire.class() == Class::Records {
@@ -277,35 +286,34 @@ impl Fleet {
                 if self.sites[to as usize].connected.get(&peer) != Some(&connection) {
                     return;
                 }
-                let lies = || matches!(wire, Wire::Holdings(_)) && self.captor.claims(&self.charter.key(to));
-                if self.sites[to as usize].captured && !matches!(wire, Wire::Overlay(_)) && !lies() {
+                let lies = || wire.class() == Class::Holdings && self.captor.claims(&self.charter.key(to));
+                if self.sites[to as usize].captured && wire.class() != Class::Overlay && !lies() {
                     let Self { captor, charter, .. } = self;
                     captor.hear(charter.key(to), peer, &wire);
                     return;
                 }
-                self.at(to, |site, charter, archive, now| site.hear(peer, wire, charter, archive, now));
+                self.at(to, |site, at| site.hear(peer, wire, at));
             }
             Event::Established { from, to } => self.established(from, to),
             Event::Closed { site, peer, connection } => {
                 let key = self.charter.key(peer);
                 if self.sites[site as usize].connected.get(&key) == Some(&connection) {
-                    self.sites[site as usize].connected.remove(&key);
-                    self.at(site, |site, charter, archive, now| site.on_closed(key, charter, archive, now));
+                    self.at(site, |site, at| site.closed(key, at));
                 }
             }
-            Event::LaneSent { site, peer, began, lane, connection } => {
-                if self.sites[site as usize].connected.get(&peer) == Some(&connection) {
-                    self.at(site, |site, _, archive, now| site.lane_sent(peer, began, lane, archive, now));
+            Event::LaneSent { site, id, lane, connection } => {
+                if self.sites[site as usize].connected.get(&id.peer) == Some(&connection) {
+                    self.at(site, |site, at| site.drive(SiteInput::LaneSent(id, lane), at));
                 }
             }
         }
     }
 
     /// Lets a site do something, and carries out what it wants.
-    fn at(&mut self, number: SiteNumber, act: impl FnOnce(&mut Site, &Charter, &Archive, Duration)) {
+    fn at(&mut self, number: SiteNumber, act: impl FnOnce(&mut Site, Context<'_>)) {
         let site = &mut self.sites[number as usize];
         if site.up {
-            act(site, &self.charter, &self.archive, self.now);
+            act(site, Context { charter: &self.charter, archive: &self.archive, now: self.now });
             self.carry_out(number);
         }
     }
@@ -317,7 +325,8 @@ impl Fleet {
             }
         }
         let now = self.now;
-        if let Some(due) = self.sites[number as usize].due(now).map(|due| due.max(now + Duration::from_millis(1)))
+        if let Some(due) =
+            self.sites[number as usize].machine.due(now).map(|due| due.max(now + Duration::from_millis(1)))
             && self.wakes[number as usize].is_none_or(|planned| planned > due)
             && due < now + TICK
         {
@@ -331,9 +340,9 @@ impl Fleet {
             Out::Send(peer, wire) => {
                 self.send(number, peer, wire);
             }
-            Out::Lane(peer, began, lane, wire) => {
-                if let Some((left, connection)) = self.send(number, peer, wire) {
-                    self.plan(left, Event::LaneSent { site: number, peer, began, lane, connection });
+            Out::Lane(id, lane, wire) => {
+                if let Some((left, connection)) = self.send(number, id.peer, wire) {
+                    self.plan(left, Event::LaneSent { site: number, id, lane, connection });
                 }
             }
             Out::Dial(peer) => {
@@ -363,10 +372,9 @@ impl Fleet {
                 self.plan(self.now, Event::Closed { site: number, peer: to, connection });
                 self.plan(self.now + delay, Event::Closed { site: to, peer: number, connection });
             }
-            Out::New(records) => {
-                let by_push = self.sites[number as usize].by_push;
+            Out::New(records, came) => {
                 for record in records {
-                    self.pushed.1 += u64::from(by_push);
+                    self.pushed.1 += u64::from(matches!(came, RecordArrival::Pushed(_)));
                     if let Some(reach) = self.reach.get_mut(&record) {
                         reach.took.push(self.now - reach.written);
                     }
@@ -387,7 +395,7 @@ impl Fleet {
         }
         let refused = self.sites[to as usize].revoked.contains(&a);
         if refused || !self.sites[to as usize].up || !self.reachable(from, to) {
-            self.at(from, |site, charter, archive, now| site.on_dial_failed(b, charter, archive, now));
+            self.at(from, |site, at| site.drive(SiteInput::DialFailed(b), at));
             return;
         }
         self.next += 1;
@@ -395,8 +403,8 @@ impl Fleet {
         self.connections.insert(pair(from, to), Connection { number, last: self.now });
         self.sites[from as usize].connected.insert(b, number);
         self.sites[to as usize].connected.insert(a, number);
-        self.at(to, |site, charter, archive, now| site.on_connected(a, false, charter, archive, now));
-        self.at(from, |site, charter, archive, now| site.on_connected(b, true, charter, archive, now));
+        self.at(to, |site, at| site.connect(a, false, at));
+        self.at(from, |site, at| site.connect(b, true, at));
     }
 
     /// Sends; when it has left, and over which connection.
@@ -421,9 +429,7 @@ impl Fleet {
             self.in_flight.0 += wire_.len() as u64;
             self.in_flight.1 = self.in_flight.1.max(self.in_flight.0);
         }
-        if let Wire::Meet { part, .. } = &wire_
-            && part.is_finding_out()
-        {
+        if wire_.finds_differences() {
             let flights = self.flights.entry(pair(from, to)).or_insert((from, 1));
             if flights.0 != from {
                 *flights = (from, flights.1 + 1);
@@ -433,7 +439,7 @@ impl Fleet {
         let left = self.uplinks[from as usize].leave(self.now, bytes, self.rate, urgent);
         // A connection takes so much ahead of what the uplink can send, and then no more.
         if !urgent && left > self.now + AHEAD {
-            self.sites[from as usize].hold(&peer, left - AHEAD);
+            self.sites[from as usize].machine.congested(&peer, left - AHEAD);
         }
         let at = left + self.delays.between(&self.charter, from, to);
         self.plan(at, Event::Arrive { from, to, connection, wire: wire_ });
@@ -470,9 +476,7 @@ impl Fleet {
             watch.protect_record(&self.archive.get(number).notice);
         }
         self.reach.insert(number, Reach { written: self.now, took: Vec::new() });
-        self.at(site, |site, charter, archive, now| {
-            site.take(vec![number], RecordArrival::Here, charter, archive, now)
-        });
+        self.at(site, |site, at| site.take(vec![number], RecordArrival::Here, at));
         number
     }
 
