@@ -17,6 +17,7 @@ mod keeper;
 #[cfg(test)]
 mod limit_tests;
 mod mirror;
+mod peers;
 mod reach;
 mod shelf;
 #[cfg(test)]

@@ -1,0 +1,294 @@
+//! The actor's control links: dialling peers, accepting them, choosing between two links, and closing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol::identity::NodeKey;
+use protocol::site::SiteInput;
+use tokio::sync::mpsc;
+
+use super::actor::Actor;
+use super::conn::{Conn, ConnId};
+use super::reach::Way;
+use super::{Event, Which};
+use crate::endpoint::PeerAddress;
+use crate::hello::{AdmittedPeer, HelloError, PeerReception};
+use crate::link::{CloseCode, Lane, Link, LinkEnd, LinkTransport};
+use crate::ports::PeerTerms;
+
+/// For how long a link may be one of two that both sides began at the same time. Who dials later has lost the one there was.
+const BOTH_DIAL: Duration = Duration::from_secs(10);
+
+/// The reason given for a violation by a peer that seems to run twice.
+const ARE_TWO: &str =
+    "two machines seem to use its key and keep disconnecting each other: was a copy of its data directory started?";
+
+/// How long a peer whose link broke is dialled before it counts as lost.
+const SOUND: Duration = Duration::from_secs(10);
+
+/// Most peers asked where a site is.
+const ASKED: usize = 3;
+
+impl Actor {
+    pub(super) fn is_current(&self, id: ConnId, peer: &NodeKey) -> bool {
+        self.conns.get(peer).is_some_and(|conn| conn.id == id)
+    }
+
+    /// Whether the stream of a reconciliation belongs to the current connection.
+    pub(super) fn is_live(&self, which: &Which) -> bool {
+        self.is_current(which.conn, &which.id.peer)
+    }
+
+    /// Where to try: what worked, then what the site says of itself.
+    pub(super) fn addresses(&mut self, peer: &NodeKey) -> Vec<PeerAddress> {
+        if let Some(status) = self.site.presence.status(peer) {
+            let said: Vec<PeerAddress> = status.fields.addresses.iter().filter_map(|text| text.parse().ok()).collect();
+            let now = self.now();
+            self.book.told(*peer, &said, now);
+        }
+        self.book.of(peer)
+    }
+
+    pub(super) fn dial(&mut self, peer: NodeKey) {
+        let way = self.way(&peer);
+        self.serial += 1;
+        let serial = self.serial;
+        self.dialling.insert(peer, serial);
+        if way.addresses.is_empty() {
+            return self.look_for(peer, serial);
+        }
+        self.go_to(peer, serial, way);
+    }
+
+    /// Nobody has said where that site is: neighbours may know.
+    fn look_for(&mut self, peer: NodeKey, serial: u64) {
+        let mut links: Vec<Link> = self.conns.values().map(|conn| conn.link.clone()).collect();
+        self.draw.shuffle(&mut links, ASKED);
+        links.truncate(ASKED);
+        let (guide, events) = (self.carrier.guide(), self.carrier.events.clone());
+        self.carrier.tasks.spawn("search for a peer", async move {
+            let found = guide.search(links, peer).await;
+            drop(events.send(Event::Found(peer, serial, found)).await);
+        });
+    }
+
+    pub(super) fn found(&mut self, peer: NodeKey, serial: u64, addresses: Vec<PeerAddress>, now: Duration) {
+        if self.dialling.get(&peer) != Some(&serial) {
+            return;
+        }
+        if addresses.is_empty() {
+            self.dialling.remove(&peer);
+            return self.drive(SiteInput::DialFailed(peer), now);
+        }
+        // Not noted before it worked: whoever was wrong is not believed a second time.
+        let through = self.way(&peer).through;
+        self.go_to(peer, serial, Way { addresses, through });
+    }
+
+    fn go_to(&self, peer: NodeKey, serial: u64, way: Way) {
+        let (network, events) = (Arc::clone(&self.network), self.carrier.events.clone());
+        let guide = self.carrier.guide();
+        self.carrier.tasks.spawn("dial of a peer", async move {
+            let outcome = guide.reach(&*network, peer, way, Lane::Control).await;
+            drop(events.send(Event::Dialled(peer, serial, outcome)).await);
+        });
+    }
+
+    pub(super) fn dialled(
+        &mut self,
+        peer: NodeKey,
+        serial: u64,
+        outcome: Result<AdmittedPeer, HelloError>,
+        now: Duration,
+    ) {
+        let is_wanted = self.dialling.get(&peer) == Some(&serial);
+        if is_wanted {
+            self.dialling.remove(&peer);
+        }
+        match outcome {
+            // One that came by itself meanwhile: both sides have to keep the same of the two links.
+            Ok(met) if is_wanted || self.conns.contains_key(&peer) => {
+                if let Some(remote) = met.link.remote() {
+                    let address = match met.link.path() {
+                        LinkTransport::Quic | LinkTransport::Memory => PeerAddress::Quic(remote),
+                        LinkTransport::Tcp => PeerAddress::Tcp(remote),
+                    };
+                    self.book.worked(peer, address, now);
+                }
+                self.met(met, true, now);
+            }
+            Ok(met) => met.link.close(CloseCode::DONE),
+            Err(why) => {
+                tracing::debug!(?peer, %why, "a peer was not reached");
+                self.absences.dial_failed(peer, why, self.book.of(&peer), now);
+                self.hear_refusal(peer, &why);
+                if is_wanted && !self.conns.contains_key(&peer) {
+                    self.drive(SiteInput::DialFailed(peer), now);
+                }
+            }
+        }
+    }
+
+    pub(super) fn arrived(&mut self, met: AdmittedPeer, now: Duration) {
+        if met.link.lane() == Lane::Blob {
+            let terms = if met.grant.is_some() { PeerTerms::Full } else { PeerTerms::RenewOnly };
+            return self.carrier.serve_only(met.link, terms);
+        }
+        if let (LinkTransport::Quic | LinkTransport::Memory, Some(remote)) = (met.link.path(), met.link.remote()) {
+            // Who dials does so from the port it listens on, unless something on the way changes it.
+            self.book.told(met.link.peer(), &[PeerAddress::Quic(remote)], now);
+        }
+        self.met(met, false, now);
+    }
+
+    /// A control link to a peer, dialled by this side or not.
+    pub(super) fn met(&mut self, met: AdmittedPeer, dialled: bool, now: Duration) {
+        let AdmittedPeer { link, grant, received, .. } = met;
+        let peer = link.peer();
+        if received == Some(PeerReception::RenewOnly) {
+            return self.lapsed(link);
+        }
+        if grant.is_none() {
+            return self.carrier.serve_only(link, PeerTerms::RenewOnly);
+        }
+        if let Some(known) = self.conns.get(&peer) {
+            // Of two, both sides keep the one that the lower key began; of two begun by the same, the newer.
+            let lower_is_me = self.me < peer;
+            let rank = |dialled: bool| dialled == lower_is_me;
+            let is_young = now.saturating_sub(known.since) < BOTH_DIAL;
+            if is_young && known.link.end().is_none() && rank(known.link.is_dialled()) && !rank(dialled) {
+                return link.close(CloseCode::DONE);
+            }
+            let is_alive = known.link.end().is_none();
+            if let (Some(old), Some(new)) = (known.link.remote(), link.remote())
+                && known.link.path() == link.path()
+                && is_alive
+                && !known.link.is_dialled()
+                && !dialled
+            {
+                self.swaps.swapped(peer, old, new, now);
+            }
+            self.leave(&peer, CloseCode::DONE);
+            self.drive(SiteInput::Dropped(peer), now);
+        }
+        self.dialling.remove(&peer);
+        self.refused_by.remove(&peer);
+        self.absences.connected(&peer);
+        if self.roster.place(&peer).is_none() {
+            // The grants it showed are newer than what this machine last heard.
+            self.renew_roster(now);
+        }
+        self.serial += 1;
+        self.look_into_mirror(&link);
+        let conn = self.carrier.start(self.serial, link, now);
+        self.conns.insert(peer, conn);
+        self.drive(SiteInput::Connected { peer, dialled }, now);
+    }
+
+    /// Closes the connection to a peer, if there is one.
+    fn leave(&mut self, peer: &NodeKey, code: CloseCode) {
+        if let Some(conn) = self.conns.remove(peer) {
+            conn.link.close(code);
+        }
+        self.mirror.forget(peer);
+    }
+
+    pub(super) fn closed(&mut self, id: ConnId, peer: NodeKey, now: Duration) {
+        if !self.is_current(id, &peer) {
+            return;
+        }
+        let end = self.conns.get(&peer).and_then(|conn| conn.link.end());
+        if let Some(end) = end {
+            let heard = self.conns.get(&peer).filter(|_| end == LinkEnd::Lost).map(|conn| conn.link.last_heard());
+            self.absences.link_ended(peer, end, heard.unwrap_or(now));
+        }
+        self.leave(&peer, CloseCode::DONE);
+        self.drive(SiteInput::Closed(peer), now);
+        match end {
+            Some(LinkEnd::Theirs(CloseCode::STOPS)) => self.site.presence.lost(&peer, now),
+            Some(LinkEnd::Theirs(code)) => self.hear_refusal(peer, &HelloError::RefusedByPeer(code)),
+            Some(LinkEnd::Lost) => self.sound(peer),
+            Some(LinkEnd::Ours(_)) | None => {}
+        }
+    }
+
+    /// A link broke: whether its peer is lost comes out when it is dialled.
+    fn sound(&mut self, peer: NodeKey) {
+        let (way, guide) = (self.way(&peer), self.carrier.guide());
+        let (network, events) = (Arc::clone(&self.network), self.carrier.events.clone());
+        self.carrier.tasks.spawn("dial of a peer whose link broke", async move {
+            let outcome = tokio::select! {
+                outcome = guide.reach(&*network, peer, way, Lane::Control) => outcome,
+                () = guide.clock.sleep(SOUND) => Err(HelloError::NotReached),
+            };
+            drop(events.send(Event::Sounded(peer, outcome)).await);
+        });
+    }
+
+    pub(super) fn sounded(&mut self, peer: NodeKey, outcome: Result<AdmittedPeer, HelloError>, now: Duration) {
+        match outcome {
+            Ok(met) => self.met(met, true, now),
+            Err(_) if self.conns.contains_key(&peer) => {}
+            Err(why) => {
+                tracing::info!(?peer, %why, "a site is lost: its link broke, and it can't be reached");
+                self.absences.dial_failed(peer, why, self.book.of(&peer), now);
+                self.hear_refusal(peer, &why);
+                self.site.presence.lost(&peer, now);
+            }
+        }
+    }
+
+    /// A peer ends its links with this site, or lets it in no more. Why is not said; mostly this site was taken out.
+    fn hear_refusal(&mut self, peer: NodeKey, why: &HelloError) {
+        let is_refused = matches!(why, HelloError::RefusedByPeer(CloseCode::DROPPED | CloseCode::NOT_ADMITTED));
+        if is_refused && self.roster.place(&peer).is_some() && self.refused_by.insert(peer) {
+            tracing::error!(
+                ?peer,
+                "another site refuses this site, which has left or was removed or revoked: check at an authority"
+            );
+        }
+    }
+
+    /// The overlay wants no connection to that peer.
+    pub(super) fn close(&mut self, peer: &NodeKey, code: CloseCode) {
+        self.dialling.remove(peer);
+        self.leave(peer, code);
+    }
+
+    /// The peer did wrong: it is named in the log and in the picture, and cut off.
+    pub(super) fn blame(&mut self, peer: NodeKey, why: &'static str) {
+        // What one of them begins, the other knows nothing of.
+        let perhaps = self.swaps.are_two(&peer, self.now()).then_some(ARE_TWO);
+        tracing::warn!(?peer, why, perhaps, "a peer violated the protocol and was disconnected");
+        let why = perhaps.unwrap_or(why);
+        let blamed = self.blamed.entry(peer).or_insert((0, why));
+        *blamed = (blamed.0.saturating_add(1), why);
+        if let Some(conn) = self.conns.get(&peer) {
+            conn.link.close(CloseCode::MALFORMED);
+        }
+    }
+
+    pub(super) fn welcome(&self, link: Link) {
+        let services = Arc::clone(&self.carrier.services);
+        self.carrier.tasks.spawn("newcomer", async move {
+            if let Err(error) = services.welcome(link).await {
+                tracing::debug!(%error, "a newcomer was not served");
+            }
+        });
+    }
+
+    fn lapsed(&self, link: Link) {
+        let services = Arc::clone(&self.carrier.services);
+        self.carrier.tasks.spawn("renewal", async move {
+            if let Err(error) = services.lapsed(link).await {
+                tracing::warn!(%error, "the grant of this site could not be renewed");
+            }
+        });
+    }
+
+    /// Puts a frame into the queue of a stream; whether there was room.
+    pub(super) fn queue(&self, peer: &NodeKey, pick: impl Fn(&Conn) -> &mpsc::Sender<Bytes>, frame: Bytes) -> bool {
+        self.conns.get(peer).is_some_and(|conn| pick(conn).try_send(frame).is_ok())
+    }
+}
