@@ -3,15 +3,18 @@
 //! A packet waits until the ones before it are out (rate, queue), may be lost, and is then on its way (delay). One that
 //! is reordered arrives without the delay, ahead of others. The same seed loses the same packets of the same traffic.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    time::Duration,
-};
+use std::{collections::VecDeque, time::Duration};
 
 use protocol::draw::SeededRandom;
 
 /// Most packets on their way at once; more are dropped, whatever the shape says.
-const MOST: usize = 8192;
+const MOST: usize = 65_536;
+
+/// Longest packet, in bytes.
+pub(super) const MTU: usize = 1500;
+
+/// A packet that is delivered so long after its time counts as late.
+const LATE: Duration = Duration::from_millis(10);
 
 /// What a direction does to packets. The default: nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +23,7 @@ pub struct Shape {
     pub rate: u64,
     /// From the end of sending to arrival.
     pub delay: Duration,
-    /// Packets that may wait to be sent; more are dropped.
+    /// Size of the drop-tail queue, in packets of full length. Shorter packets take less room.
     pub queue: usize,
     /// Of a thousand packets, how many are lost.
     pub loss: u16,
@@ -40,6 +43,24 @@ impl Shape {
     pub fn delayed(milliseconds: u64) -> Self {
         Self { delay: Duration::from_millis(milliseconds), ..Self::default() }
     }
+
+    /// A line of so many Mbit/s each way with this round trip in milliseconds. Its queue holds one round trip, and at
+    /// least 50 ms.
+    #[must_use]
+    pub fn line(megabits: u64, round_trip: u64) -> Self {
+        let delay = Duration::from_millis(round_trip) / 2;
+        Self { rate: megabits * 1_000_000, delay, ..Self::default() }.with_queue(round_trip.max(50))
+    }
+
+    /// The same line with a queue that takes so many milliseconds to drain.
+    #[must_use]
+    pub fn with_queue(self, milliseconds: u64) -> Self {
+        Self { queue: (self.rate * milliseconds).div_ceil(8000 * MTU as u64) as usize, ..self }
+    }
+
+    fn time_to_send(&self, bytes: usize) -> Duration {
+        Duration::from_nanos((bytes as u64).saturating_mul(8_000_000_000).checked_div(self.rate).unwrap_or(0))
+    }
 }
 
 /// What went through a direction.
@@ -51,6 +72,10 @@ pub struct Counts {
     pub bytes: u64,
     /// Packets that did not: lost, cut off, or with no room in the queue.
     pub lost: u64,
+    /// Bytes of all packets that were sent, whether they arrived or not.
+    pub offered: u64,
+    /// Packets that arrived more than 10 ms after their time, because the machine was busy.
+    pub late: u64,
 }
 
 /// See the module.
@@ -62,11 +87,8 @@ pub(super) struct Lane {
     draw: SeededRandom,
     /// When the last packet is out.
     free: Duration,
-    /// When each that waits is out.
-    waiting: VecDeque<Duration>,
-    /// By arrival, then by the order in which they came.
-    coming: BTreeMap<(Duration, u64), Vec<u8>>,
-    taken: u64,
+    /// Packets in the order of their arrival, each with its time.
+    coming: VecDeque<(Duration, Vec<u8>)>,
 }
 
 impl Lane {
@@ -79,9 +101,7 @@ impl Lane {
             is_cut: false,
             draw: SeededRandom::new(long),
             free: Duration::ZERO,
-            waiting: VecDeque::new(),
-            coming: BTreeMap::new(),
-            taken: 0,
+            coming: VecDeque::new(),
         }
     }
 
@@ -91,56 +111,50 @@ impl Lane {
         if is_cut {
             self.counts.lost += self.coming.len() as u64;
             self.coming.clear();
-            self.waiting.clear();
             self.free = Duration::ZERO;
         }
     }
 
     /// A packet is sent.
     pub(super) fn take(&mut self, packet: &[u8], now: Duration) {
-        while self.waiting.front().is_some_and(|out| *out <= now) {
-            self.waiting.pop_front();
-        }
         let shape = self.shape;
-        if self.is_cut || self.waiting.len() >= shape.queue || self.coming.len() >= MOST {
+        self.counts.offered += packet.len() as u64;
+        let out = self.free.max(now) + shape.time_to_send(packet.len());
+        let is_full = shape.rate > 0 && out > now + shape.time_to_send(shape.queue * MTU);
+        if self.is_cut || is_full || self.coming.len() >= MOST {
             self.counts.lost += 1;
             return;
         }
-        let bits = packet.len() as u64 * 8;
-        let sending =
-            bits.saturating_mul(1_000_000_000).checked_div(shape.rate).map_or(Duration::ZERO, Duration::from_nanos);
-        let out = self.free.max(now) + sending;
-        if sending > Duration::ZERO {
-            self.free = out;
-            self.waiting.push_back(out);
-        }
-        // Both are drawn for each, so that a change of one does not move the other.
-        let (lost, early) = (self.per_mille(shape.loss), self.per_mille(shape.reorder));
-        if lost {
+        self.free = out;
+        // One draw decides both, so that a change of one share does not move the other's packets.
+        let draw = if shape.loss > 0 || shape.reorder > 0 { self.draw.bits() } else { 0 };
+        if draw % 1000 < u64::from(shape.loss) {
             self.counts.lost += 1;
             return;
         }
-        self.taken += 1;
-        let arrives = if early { out } else { out + shape.delay };
-        self.coming.insert((arrives, self.taken), packet.to_vec());
-    }
-
-    fn per_mille(&mut self, share: u16) -> bool {
-        self.draw.below(1000) < usize::from(share)
+        let arrives = if draw / 1000 % 1000 < u64::from(shape.reorder) { out } else { out + shape.delay };
+        match self.coming.back() {
+            Some((last, _)) if *last > arrives => {
+                let place = self.coming.partition_point(|(at, _)| *at <= arrives);
+                self.coming.insert(place, (arrives, packet.to_vec()));
+            }
+            _ => self.coming.push_back((arrives, packet.to_vec())),
+        }
     }
 
     /// The next packet that has arrived.
     pub(super) fn arrived(&mut self, now: Duration) -> Option<Vec<u8>> {
-        let first = self.coming.first_entry().filter(|first| first.key().0 <= now)?;
-        let packet = first.remove();
+        let overdue = now.checked_sub(self.next()?)?;
+        let (_, packet) = self.coming.pop_front()?;
         self.counts.packets += 1;
         self.counts.bytes += packet.len() as u64;
+        self.counts.late += u64::from(overdue > LATE);
         Some(packet)
     }
 
     /// When the next one arrives.
     pub(super) fn next(&self) -> Option<Duration> {
-        self.coming.first_key_value().map(|((at, _), _)| *at)
+        self.coming.front().map(|(at, _)| *at)
     }
 }
 
@@ -175,19 +189,32 @@ mod tests {
         let slow = Shape { rate: 100_000, delay: ms(20), ..Shape::default() };
         let (seen, counts) = arrivals(slow, 1, 3);
         assert_eq!(seen, [(0, 30), (1, 40), (2, 50)]);
-        assert_eq!(counts, Counts { packets: 3, bytes: 375, lost: 0 });
+        assert_eq!(counts, Counts { packets: 3, bytes: 375, lost: 0, offered: 375, late: 0 });
         assert_eq!(arrivals(Shape::delayed(20), 1, 2).0, [(0, 20), (1, 20)]);
     }
 
     #[test]
     fn a_full_queue_drops_and_has_room_when_some_are_out() {
-        let mut lane = Lane::new(Shape { rate: 100_000, queue: 2, ..Shape::default() }, 1);
+        // A full packet takes a millisecond.
+        let mut lane = Lane::new(Shape::line(12, 0).with_queue(2), 1);
         for _ in 0..5 {
-            lane.take(&[0; 125], Duration::ZERO);
+            lane.take(&[0; MTU], Duration::ZERO);
         }
         assert_eq!(lane.counts.lost, 3);
-        lane.take(&[0; 125], ms(10));
-        assert_eq!(lane.counts.lost, 3);
+        for _ in 0..3 {
+            lane.take(&[0; MTU / 2], ms(1));
+        }
+        assert_eq!((lane.counts.lost, lane.counts.offered), (4, 9750));
+    }
+
+    #[test]
+    fn a_packet_that_is_delivered_long_after_its_time_counts_as_late() {
+        let mut lane = Lane::new(Shape::delayed(5), 1);
+        for (now, late) in [(15, 0), (16, 1)] {
+            lane.take(&[0], Duration::ZERO);
+            assert!(lane.arrived(ms(now)).is_some());
+            assert_eq!(lane.counts.late, late);
+        }
     }
 
     #[test]
@@ -212,6 +239,6 @@ mod tests {
         lane.cut(false);
         lane.take(&[3], ms(100));
         assert_eq!(lane.arrived(ms(105)), Some(vec![3]));
-        assert_eq!(lane.counts, Counts { packets: 1, bytes: 1, lost: 2 });
+        assert_eq!(lane.counts, Counts { packets: 1, bytes: 1, lost: 2, offered: 3, late: 0 });
     }
 }

@@ -1,13 +1,14 @@
 //! [`Link`]: a line between two networks, carried by a thread of this process. It owns the thread and both its ends.
 //!
 //! Each end is a TUN device: what the one network sends is read here, kept for as long as its [`Shape`] says, and written
-//! to the other.
+//! to the other. The thread runs at real-time priority where that is allowed.
 #![expect(clippy::disallowed_methods, reason = "packets of real nodes travel in real time")]
 
 use std::{
     fmt,
     io::{self, PipeReader, PipeWriter},
     os::fd::AsFd as _,
+    process::Command,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     thread::{Builder, JoinHandle},
     time::{Duration, Instant},
@@ -16,19 +17,20 @@ use std::{
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
+    thread::gettid,
 };
 use tappers::{Interface, Tun};
 
 use super::{
-    lane::{Counts, Lane, Shape},
+    lane::{Counts, Lane, MTU, Shape},
     space::Space,
 };
 
-/// Longest packet of a device.
-const LONGEST: usize = 1500;
-
 /// Packets read of one end before the other has its turn.
-const AT_ONCE: usize = 64;
+const AT_ONCE: usize = 512;
+
+/// Pause between two turns of a busy link that has a rate. Waking for each packet would cost more than carrying it.
+const TICK: Duration = Duration::from_millis(1);
 
 /// A direction of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,45 +119,44 @@ fn device(name: &str) -> io::Result<Tun> {
 
 /// Carries packets until the other end of `stop` is closed.
 fn carry(ends: &[Tun; 2], lanes: &Mutex<[Lane; 2]>, stop: &PipeReader) {
+    // Without the program or the right the link still works, and counts the packets that are late.
+    let _ = Command::new("chrt").args(["--fifo", "--pid", "1", &gettid().as_raw_nonzero().to_string()]).output();
     let begin = Instant::now();
-    let mut packet = [0; LONGEST];
+    let ends = [ends[0].as_fd(), ends[1].as_fd()];
+    let mut packet = [0; MTU];
     loop {
-        let mut next = None;
-        for (way, to) in [(0, &ends[1]), (1, &ends[0])] {
-            // A device that is down, or full, loses the packet as any would.
-            while let Some(arrived) = arrived(lanes, way, begin.elapsed()) {
-                let _ = tun_written(to, &arrived);
+        let (mut next, mut is_busy) = (None, false);
+        for (way, lane) in locked(lanes).iter_mut().enumerate() {
+            let (now, before) = (begin.elapsed(), lane.counts);
+            for _ in 0..AT_ONCE {
+                let Ok(length) = rustix::io::read(ends[way], &mut packet) else { break };
+                lane.take(&packet[..length], now);
             }
-            next = [next, locked(lanes)[way].next()].into_iter().flatten().min();
+            while let Some(arrived) = lane.arrived(now) {
+                // A device that is down, or full, loses the packet as any would.
+                let _ = rustix::io::write(ends[1 - way], &arrived);
+            }
+            is_busy |= lane.shape.rate > 0 && lane.counts != before;
+            next = match (next, lane.next()) {
+                (Some(one), Some(other)) => Some(other.min(one)),
+                (one, other) => one.or(other),
+            };
         }
-        let patience = next.map(|at| timespec(at.saturating_sub(begin.elapsed())));
         let mut watched = [
+            PollFd::new(stop, PollFlags::IN),
             PollFd::new(&ends[0], PollFlags::IN),
             PollFd::new(&ends[1], PollFlags::IN),
-            PollFd::new(stop, PollFlags::IN),
         ];
-        match poll(&mut watched, patience.as_ref()) {
+        let (count, patience) =
+            if is_busy { (1, Some(TICK)) } else { (3, next.map(|at| at.saturating_sub(begin.elapsed()))) };
+        match poll(&mut watched[..count], patience.map(timespec).as_ref()) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => panic!("the link's devices can't be watched: {error}"),
         }
-        if !watched[2].revents().is_empty() {
+        if !watched[0].revents().is_empty() {
             return;
         }
-        for (way, from) in ends.iter().enumerate() {
-            for _ in 0..AT_ONCE {
-                let Ok(length) = rustix::io::read(from.as_fd(), &mut packet) else { break };
-                locked(lanes)[way].take(&packet[..length], begin.elapsed());
-            }
-        }
     }
-}
-
-fn arrived(lanes: &Mutex<[Lane; 2]>, way: usize, now: Duration) -> Option<Vec<u8>> {
-    locked(lanes)[way].arrived(now)
-}
-
-fn tun_written(tun: &Tun, packet: &[u8]) -> rustix::io::Result<usize> {
-    rustix::io::write(tun.as_fd(), packet)
 }
 
 fn timespec(time: Duration) -> Timespec {

@@ -1,19 +1,29 @@
 //! Hosts that are apart, for stories about real nodes on real networks.
 //!
 //! A [`Network`] is a star: from each [`Host`] a [`Link`] leads to the middle, which passes packets on, and can keep some
-//! hosts from each other or drop a host's UDP. A host may stand behind a NAT. All of it is in [`Space`]s that end with
-//! this process; addresses are those set aside for tests of networks (198.18.0.0/15), and nothing leads outside.
+//! hosts from each other or drop a host's UDP or TCP. Hosts may share one link in a [`Lan`] behind a NAT. All of it is in
+//! [`Space`]s that end with this process; public addresses are those set aside for tests of networks (198.18.0.0/15),
+//! and nothing leads outside.
 
 mod cable;
+mod lan;
 mod lane;
 mod link;
 mod space;
 #[cfg(test)]
 mod tests;
 
-use std::{cell::Cell, fs::File, net::Ipv4Addr};
+use std::{
+    fs::File,
+    net::Ipv4Addr,
+    sync::{
+        Arc,
+        atomic::{AtomicU8, AtomicU32, Ordering},
+    },
+};
 
 pub use cable::Cable;
+pub use lan::Lan;
 pub use lane::{Counts, Shape};
 pub use link::{Link, Way};
 pub use space::Space;
@@ -29,29 +39,24 @@ const MOST_HOSTS: u8 = 64;
 /// The host's side of its link.
 const DEVICE: &str = "wan";
 
-/// What the middle does to what passes it: hosts that are apart, and hosts whose UDP does not get through.
+/// The middle's address, as the gateway of hosts without a link.
+const GATEWAY: Ipv4Addr = Ipv4Addr::new(198, 19, 255, 254);
+
+/// Packets that a device holds until its link reads them: more than any burst, so that only the link's queue drops.
+const BACKLOG: u32 = 20_000;
+
+/// The middle's firewall: hosts that are apart, and hosts whose UDP or TCP does not get through.
 const MIDDLE: &str = "table ip middle {
     set apart { type ipv4_addr . ipv4_addr; }
     set silent { type ipv4_addr; }
+    set no_tcp { type ipv4_addr; }
     chain forward {
         type filter hook forward priority 0; policy accept;
         ip saddr . ip daddr @apart drop
         ip protocol udp ip saddr @silent drop
         ip protocol udp ip daddr @silent drop
-    }
-}";
-
-/// A NAT as they stand in shops and homes: who is behind it gets answers, and nobody else gets in.
-const NAT: &str = "table ip nat {
-    chain out { type nat hook postrouting priority 100; oifname \"wan\" masquerade; }
-    chain through {
-        type filter hook forward priority 0; policy drop;
-        iifname \"lan\" accept
-        ct state established,related accept
-    }
-    chain here {
-        type filter hook input priority 0; policy drop;
-        ct state established,related accept
+        ip protocol tcp ip saddr @no_tcp drop
+        ip protocol tcp ip daddr @no_tcp drop
     }
 }";
 
@@ -82,55 +87,87 @@ pub fn within<T>(space: Option<&Space>, act: impl FnOnce() -> T) -> T {
 pub struct Network {
     middle: Space,
     seed: u64,
-    hosts: Cell<u8>,
+    hosts: AtomicU8,
 }
 
 impl Network {
     /// A network without hosts. From the seed follows what its links lose.
     pub fn new(seed: u64) -> Self {
         let middle = Space::new().expect("stories ask whether networks can be made");
-        middle.forwards();
+        middle.set("ip_forward", "1");
         middle.rules(MIDDLE);
-        Self { middle, seed, hosts: Cell::new(0) }
+        Self { middle, seed, hosts: AtomicU8::new(0) }
     }
 
     /// A host with an address of its own that all others reach.
     pub fn host(&self, shape: Shape) -> Host {
-        let space = Space::new().expect("another namespace");
-        let (address, link) = self.attach(&space, shape);
-        Host { space, address, own: address, link, _nat: None }
+        let access = self.attach(shape);
+        Host { space: access.space.clone(), own: access.address(), access: Some(access) }
     }
 
     /// A host that reaches others and that nobody reaches.
     pub fn host_behind_nat(&self, shape: Shape) -> Host {
-        let (nat, space) = (Space::new().expect("another namespace"), Space::new().expect("another namespace"));
-        let (address, link) = self.attach(&nat, shape);
-        nat.forwards();
-        nat.rules(NAT);
-        let (inner, own) = (Ipv4Addr::new(192, 168, 7, 1), Ipv4Addr::new(192, 168, 7, 2));
-        nat.ip(&format!("link add lan type veth peer name {DEVICE} netns {}", space.path()));
-        nat.ip(&format!("addr add {inner}/24 dev lan"));
-        nat.ip("link set lan up");
-        space.ip(&format!("addr add {own}/24 dev {DEVICE}"));
-        space.ip(&format!("link set {DEVICE} up"));
-        space.ip(&format!("route add default via {inner}"));
-        Host { space, address, own, link, _nat: Some(nat) }
+        self.lan(shape).host()
     }
 
-    /// Ties a host to the middle.
-    fn attach(&self, space: &Space, shape: Shape) -> (Ipv4Addr, Link) {
-        let number = self.hosts.get() + 1;
+    /// An empty LAN behind a NAT, with one link for all its hosts.
+    pub fn lan(&self, shape: Shape) -> Lan {
+        Lan::behind(self.attach(shape))
+    }
+
+    /// A host without a link, as in a data centre. The kernel alone carries its packets, which costs far less.
+    pub fn backbone_host(&self) -> Host {
+        let number = self.number();
+        self.wire(number, Ipv4Addr::new(198, 18, 0, number))
+    }
+
+    /// The same with a private address, for an upstream: a node accepts none in 198.18.0.0/15.
+    pub fn private_host(&self) -> Host {
+        let number = self.number();
+        self.wire(number, Ipv4Addr::new(10, 0, 0, number))
+    }
+
+    fn number(&self) -> u8 {
+        let number = self.hosts.fetch_add(1, Ordering::Relaxed) + 1;
         assert!(number <= MOST_HOSTS, "a network has at most {MOST_HOSTS} hosts");
-        self.hosts.set(number);
+        number
+    }
+
+    /// Ties a new namespace to the middle by a link.
+    fn attach(&self, shape: Shape) -> Arc<Access> {
+        let (space, number) = (Space::new().expect("another namespace"), self.number());
         let (address, device) = (Ipv4Addr::new(198, 18, 0, number), format!("host{number}"));
         let seed = self.seed.wrapping_mul(1000).wrapping_add(number.into());
-        let link = Link::new([(space, DEVICE), (&self.middle, &device)], shape, seed).expect("a link");
+        let link = Link::new([(&space, DEVICE), (&self.middle, &device)], shape, seed).expect("a link");
         space.ip(&format!("addr add {address}/32 dev {DEVICE}"));
-        space.ip(&format!("link set {DEVICE} up"));
+        space.ip(&format!("link set {DEVICE} txqueuelen {BACKLOG} up"));
         space.ip(&format!("route add default dev {DEVICE}"));
-        self.middle.ip(&format!("link set {device} up"));
+        self.middle.ip(&format!("link set {device} txqueuelen {BACKLOG} up"));
         self.middle.ip(&format!("route add {address}/32 dev {device}"));
-        (address, link)
+        Arc::new(Access { space, device, address: AtomicU32::new(address.into()), link })
+    }
+
+    /// Ties a new namespace to the middle by a pair of virtual Ethernet devices.
+    fn wire(&self, number: u8, own: Ipv4Addr) -> Host {
+        let (space, device) = (Space::new().expect("another namespace"), format!("host{number}"));
+        self.middle.ip(&format!("link add {device} up type veth peer name {DEVICE} netns {}", space.path()));
+        self.middle.ip(&format!("addr add {GATEWAY}/32 dev {device}"));
+        space.ip(&format!("addr add {own}/32 dev {DEVICE}"));
+        space.ip(&format!("link set {DEVICE} up"));
+        space.ip(&format!("route add default via {GATEWAY} dev {DEVICE} onlink"));
+        self.middle.ip(&format!("route add {own}/32 dev {device}"));
+        Host { space, own, access: None }
+    }
+
+    /// Gives a LAN another public address. Packets to the old one vanish, and its NAT forgets all connections.
+    pub fn renumber(&self, lan: &Lan) {
+        let Access { space, device, address, .. } = &*lan.access;
+        let old = Ipv4Addr::from(address.fetch_add(1 << 8, Ordering::Relaxed));
+        let new = lan.access.address();
+        self.middle.ip(&format!("route replace blackhole {old}/32"));
+        self.middle.ip(&format!("route add {new}/32 dev {device}"));
+        space.ip(&format!("addr add {new}/32 dev {DEVICE}"));
+        space.ip(&format!("addr del {old}/32 dev {DEVICE}"));
     }
 
     /// Keeps hosts of different groups from each other, and nobody else.
@@ -139,7 +176,7 @@ impl Network {
         for (at, group) in groups.iter().enumerate() {
             let others = groups.iter().enumerate().filter(|(other, _)| *other != at).flat_map(|(_, group)| *group);
             for other in others {
-                pairs.extend(group.iter().map(|host| format!("{} . {}", host.address, other.address)));
+                pairs.extend(group.iter().map(|host| format!("{} . {}", host.address(), other.address())));
             }
         }
         let add = if pairs.is_empty() {
@@ -157,24 +194,43 @@ impl Network {
 
     /// Drops all UDP from and to a host on its way, as some firewalls do.
     pub fn drop_udp(&self, host: &Host) {
-        self.middle.rules(&format!("add element ip middle silent {{ {} }}", host.address));
+        self.middle.rules(&format!("add element ip middle silent {{ {} }}", host.address()));
     }
 
     /// Lets it through again.
     pub fn pass_udp(&self, host: &Host) {
-        self.middle.rules(&format!("delete element ip middle silent {{ {} }}", host.address));
+        self.middle.rules(&format!("delete element ip middle silent {{ {} }}", host.address()));
+    }
+
+    /// Drops all TCP from and to a host, which leaves a node only QUIC.
+    pub fn drop_tcp(&self, host: &Host) {
+        self.middle.rules(&format!("add element ip middle no_tcp {{ {} }}", host.address()));
     }
 }
 
-/// A machine in a [`Network`]. It owns its link; processes in it are owned by those who started them.
+/// A link to the middle, and the namespace at its outer end: a host, or the router of a LAN.
+#[derive(Debug)]
+struct Access {
+    space: Space,
+    /// The link's device in the middle.
+    device: String,
+    address: AtomicU32,
+    link: Link,
+}
+
+impl Access {
+    fn address(&self) -> Ipv4Addr {
+        self.address.load(Ordering::Relaxed).into()
+    }
+}
+
+/// A machine in a [`Network`]. It keeps its link alive; processes in it are owned by those who started them.
 #[derive(Debug)]
 pub struct Host {
     space: Space,
-    address: Ipv4Addr,
     own: Ipv4Addr,
-    link: Link,
-    /// What stands between it and its link.
-    _nat: Option<Space>,
+    /// `None` on the backbone.
+    access: Option<Arc<Access>>,
 }
 
 impl Host {
@@ -185,7 +241,7 @@ impl Host {
 
     /// Where others see it.
     pub fn address(&self) -> Ipv4Addr {
-        self.address
+        self.access.as_ref().map_or(self.own, |access| access.address())
     }
 
     /// Where it sees itself: something else behind a NAT.
@@ -194,8 +250,11 @@ impl Host {
     }
 
     /// The line that leads to it.
+    ///
+    /// # Panics
+    /// For a host on the backbone.
     pub fn link(&self) -> &Link {
-        &self.link
+        &self.access.as_ref().expect("the host has a link").link
     }
 
     /// Lets the kernel hold back what it sends to so many kilobits a second: a plain rate limit, cheaper than the link's.

@@ -71,15 +71,16 @@ impl Space {
         self.inside(|| process::output("ip", &words));
     }
 
-    /// Has `nft` read rules in it.
+    /// Has `nft` read rules in it, and returns its output.
     #[track_caller]
-    pub(super) fn rules(&self, rules: &str) {
-        self.inside(|| process::output("nft", &[rules]));
+    pub(super) fn rules(&self, rules: &str) -> String {
+        self.inside(|| process::output("nft", &[rules]))
     }
 
-    /// Lets it pass on what is not for itself.
-    pub(super) fn forwards(&self) {
-        self.inside(|| fs::write("/proc/sys/net/ipv4/ip_forward", "1")).expect("a network of one's own can be set");
+    /// Sets a kernel parameter of this network, named by its path below `/proc/sys/net/ipv4`.
+    pub fn set(&self, parameter: &str, value: &str) {
+        let path = format!("/proc/sys/net/ipv4/{parameter}");
+        self.inside(|| fs::write(path, value)).expect("a network of one's own can be set");
     }
 
     /// Where `ip` finds it.

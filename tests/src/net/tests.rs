@@ -16,7 +16,7 @@ fn sent(from: &Host, to: &Host, count: usize) -> usize {
     hears.set_read_timeout(Some(PATIENCE)).unwrap();
     let says = from.space.inside(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
     for _ in 0..count {
-        says.send_to(&[0; 972], (to.address, hears.local_addr().unwrap().port())).unwrap();
+        says.send_to(&[0; 972], (to.address(), hears.local_addr().unwrap().port())).unwrap();
     }
     (0..count).take_while(|_| hears.recv(&mut [0; 1500]).is_ok()).count()
 }
@@ -24,7 +24,7 @@ fn sent(from: &Host, to: &Host, count: usize) -> usize {
 /// Whether a connection is made, and a byte comes back over it.
 fn connects(from: &Host, to: &Host) -> bool {
     let listener = to.space.inside(|| TcpListener::bind((to.own, 0))).unwrap();
-    let address = SocketAddr::from((to.address, listener.local_addr().unwrap().port()));
+    let address = SocketAddr::from((to.address(), listener.local_addr().unwrap().port()));
     let Ok(mut near) = from.space.inside(|| TcpStream::connect_timeout(&address, PATIENCE)) else { return false };
     let (mut far, _) = listener.accept().unwrap();
     near.write_all(b"?").unwrap();
@@ -44,7 +44,7 @@ fn lines_delay_lose_count_and_are_cut() {
     let says = one.space.inside(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
     says.set_read_timeout(Some(PATIENCE * 10)).unwrap();
     let took = wait::timed(|| {
-        says.send_to(b"?", (other.address, hears.local_addr().unwrap().port())).unwrap();
+        says.send_to(b"?", (other.address(), hears.local_addr().unwrap().port())).unwrap();
         let (_, from) = hears.recv_from(&mut [0]).unwrap();
         hears.send_to(b"!", from).unwrap();
         says.recv(&mut [0]).unwrap();
@@ -93,6 +93,50 @@ fn who_is_behind_a_nat_reaches_others_and_is_not_reached() {
     assert!(connects(&inside, &outside));
     assert!(!connects(&outside, &inside));
     assert_eq!((sent(&inside, &outside, 2), sent(&outside, &inside, 2)), (2, 0));
+}
+
+#[test]
+fn the_backbone_has_no_link_and_its_tcp_can_be_dropped() {
+    if !present() {
+        return;
+    }
+    let network = Network::new(7);
+    let (hub, upstream, shop) = (network.backbone_host(), network.private_host(), network.host(Shape::line(10, 10)));
+    assert!(connects(&shop, &hub) && connects(&hub, &shop) && connects(&shop, &upstream));
+    network.drop_tcp(&hub);
+    assert!(!connects(&shop, &hub));
+    assert_eq!(sent(&shop, &hub, 2), 2);
+}
+
+#[test]
+fn a_lan_shares_one_link_and_gets_a_new_address() {
+    if !present() {
+        return;
+    }
+    let network = Network::new(8);
+    let (outside, lan) = (network.backbone_host(), network.lan(Shape::line(10, 10)));
+    let (one, other) = (lan.host(), lan.host());
+    let listener = other.space.inside(|| TcpListener::bind((other.own, 0))).unwrap();
+    one.space.inside(|| TcpStream::connect(listener.local_addr().unwrap())).unwrap();
+    assert_eq!(lan.link().counts(Way::Up).packets, 0);
+
+    let server = outside.space.inside(|| UdpSocket::bind((outside.own, 0))).unwrap();
+    let client = one.space.inside(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
+    let seen_as = || {
+        for socket in [&server, &client] {
+            socket.set_read_timeout(Some(PATIENCE * 10)).unwrap();
+        }
+        client.send_to(b"?", server.local_addr().unwrap()).unwrap();
+        let (_, from) = server.recv_from(&mut [0]).unwrap();
+        server.send_to(&[0; 972], from).unwrap();
+        client.recv(&mut [0; 1500]).unwrap();
+        from.ip()
+    };
+    let old = seen_as();
+    assert_eq!((lan.downloaded(&one), lan.downloaded(&other)), (1000, 0));
+    network.renumber(&lan);
+    assert_ne!(old, one.address());
+    assert_eq!(seen_as(), one.address());
 }
 
 #[test]

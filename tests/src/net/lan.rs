@@ -1,0 +1,82 @@
+//! [`Lan`]: a switch behind a NAT. Its hosts reach each other at the kernel's speed, and share one link to the rest.
+
+use std::{
+    net::Ipv4Addr,
+    sync::{
+        Arc,
+        atomic::{AtomicU8, Ordering},
+    },
+};
+
+use super::{Access, DEVICE, Host, Link, MOST_HOSTS, Space};
+
+/// A NAT as they stand in shops and homes: who is behind it gets answers, and nobody else gets in.
+const NAT: &str = "table ip nat {
+    chain out { type nat hook postrouting priority 100; oifname \"wan\" masquerade; }
+    chain through {
+        type filter hook forward priority 0; policy drop;
+        iifname \"lan\" accept
+        ct state established,related accept
+    }
+    chain here {
+        type filter hook input priority 0; policy drop;
+        ct state established,related accept
+    }
+}";
+
+/// The router's address on every LAN.
+const ROUTER: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 1);
+
+/// See the module. Its hosts keep the router and the link alive.
+#[derive(Debug)]
+pub struct Lan {
+    pub(super) access: Arc<Access>,
+    hosts: AtomicU8,
+}
+
+impl Lan {
+    /// Makes a router of the namespace at the end of a link.
+    pub(super) fn behind(access: Arc<Access>) -> Self {
+        let router = &access.space;
+        router.set("ip_forward", "1");
+        router.rules(NAT);
+        router.ip("link add lan up type bridge");
+        router.ip(&format!("addr add {ROUTER}/24 dev lan"));
+        Self { access, hosts: AtomicU8::new(0) }
+    }
+
+    /// Another host on the switch.
+    pub fn host(&self) -> Host {
+        let number = self.hosts.fetch_add(1, Ordering::Relaxed) + 1;
+        assert!(number <= MOST_HOSTS, "a LAN has at most {MOST_HOSTS} hosts");
+        let (router, space) = (&self.access.space, Space::new().expect("another namespace"));
+        let own = Ipv4Addr::from(u32::from(ROUTER) + u32::from(number));
+        let port = port(own);
+        router.ip(&format!("link add {port} up master lan type veth peer name {DEVICE} netns {}", space.path()));
+        router.rules(&format!(
+            "add chain ip nat {port} {{ type filter hook forward priority 1; }}; \
+             add rule ip nat {port} iifname \"{DEVICE}\" ip daddr {own} counter"
+        ));
+        space.ip(&format!("addr add {own}/24 dev {DEVICE}"));
+        space.ip(&format!("link set {DEVICE} up"));
+        space.ip(&format!("route add default via {ROUTER}"));
+        Host { space, own, access: Some(Arc::clone(&self.access)) }
+    }
+
+    /// The uplink.
+    pub fn link(&self) -> &Link {
+        &self.access.link
+    }
+
+    /// Bytes that came over the uplink for one of its hosts, from the IP header on.
+    pub fn downloaded(&self, host: &Host) -> u64 {
+        let chain = self.access.space.rules(&format!("list chain ip nat {}", port(host.own)));
+        let bytes = chain.split_whitespace().skip_while(|word| *word != "bytes").nth(1);
+        bytes.and_then(|bytes| bytes.parse().ok()).expect("the port has a counter")
+    }
+}
+
+/// The name of a host's port on the switch, and of the chain that counts for it.
+fn port(address: Ipv4Addr) -> String {
+    format!("port{}", address.octets()[3])
+}
