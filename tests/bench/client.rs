@@ -3,10 +3,11 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Instant;
 
-use crate::data::{Blob, MANIFEST};
+use crate::data::{Blob, Image, MANIFEST};
 use crate::http::{Connection, Head};
 use crate::server::{REPOSITORY, Server};
 use crate::token::path_of;
@@ -154,6 +155,29 @@ impl<'s> Client<'s> {
         let said = String::from_utf8_lossy(&said);
         Err(io::Error::other(format!("{method} {target}: status {} in place of {wanted}: {said}", head.status)))
     }
+}
+
+/// Pushes an image to any registry that speaks plain HTTP, with `login` among the headers of each request.
+pub(crate) fn push_image(
+    addr: SocketAddr,
+    login: &[(&str, &str)],
+    repository: &str,
+    tag: &str,
+    image: &Image,
+) -> io::Result<()> {
+    let mut connection = Connection::open(addr)?;
+    let mut send = |method: &str, target: &str, kind: &str, body: &[&[u8]]| {
+        let head = connection.request(method, target, &[login, &[("Content-Type", kind)]].concat(), body)?;
+        connection.body(&head, 64 * 1024)?;
+        if head.status / 100 == 2 { Ok(head) } else { Err(io::Error::other(format!("{target}: {}", head.status))) }
+    };
+    let octets = "application/octet-stream";
+    for blob in &image.blobs {
+        let head = send("POST", &format!("/v2/{repository}/blobs/uploads/"), octets, &[])?;
+        let session = path_of(head.header("location").unwrap_or_default());
+        send("PUT", &tests::push::with_query(session, &format!("digest={}", blob.digest)), octets, &blob.parts())?;
+    }
+    send("PUT", &format!("/v2/{repository}/manifests/{tag}"), MANIFEST, &[&image.manifest]).map(drop)
 }
 
 fn write_file(path: &Path, parts: &[&[u8]]) -> io::Result<()> {

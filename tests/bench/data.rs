@@ -38,11 +38,7 @@ impl Source {
     /// The same, with `prefix` in place of the first bytes.
     pub(crate) fn starting_with(prefix: &[u8], seed: u64, len: usize) -> Self {
         let mut bytes = vec![0; len.saturating_sub(TAIL)];
-        let mut state = seed;
-        for chunk in bytes.chunks_mut(8) {
-            let word = splitmix(&mut state).to_le_bytes();
-            chunk.copy_from_slice(&word[..chunk.len()]);
-        }
+        blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof().fill(&mut bytes);
         for (byte, wanted) in bytes.iter_mut().zip(prefix) {
             *byte = *wanted;
         }
@@ -79,6 +75,14 @@ impl Blob {
         [&self.base, &self.tail]
     }
 
+    /// Whether the blob has these bytes at this offset.
+    pub(crate) fn has_at(&self, offset: usize, bytes: &[u8]) -> bool {
+        let (front, back) = bytes.split_at(self.base.len().saturating_sub(offset).min(bytes.len()));
+        let in_tail = self.tail.get(offset.saturating_sub(self.base.len())..);
+        self.base[offset.min(self.base.len())..].starts_with(front)
+            && in_tail.is_some_and(|tail| tail.starts_with(back))
+    }
+
     /// How many bytes.
     pub(crate) fn len(&self) -> u64 {
         (self.base.len() + self.tail.len()) as u64
@@ -86,6 +90,7 @@ impl Blob {
 }
 
 /// An image, ready to be pushed.
+#[derive(Clone)]
 pub(crate) struct Image {
     /// Its layers, then its configuration.
     pub(crate) blobs: Vec<Blob>,
@@ -126,15 +131,6 @@ impl Image {
     }
 }
 
-/// SplitMix64: a few operations a word, and good enough that no compressor gains anything.
-fn splitmix(state: &mut u64) -> u64 {
-    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mut z = *state;
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -147,5 +143,8 @@ mod tests {
         assert_eq!(first.len(), 1000);
         assert_eq!(Digest::sha256(&first.parts().concat()), first.digest);
         assert_eq!(Source::new(7, 1000).blob().digest, first.digest);
+        let bytes = first.parts().concat();
+        assert!([0, 500, 990].into_iter().all(|at| first.has_at(at, &bytes[at..]) && !second.has_at(at, &bytes[at..])));
+        assert!(first.has_at(7, &bytes[7..20]) && !first.has_at(8, &bytes[7..20]) && !first.has_at(1000, &[0]));
     }
 }

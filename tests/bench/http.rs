@@ -207,6 +207,17 @@ impl Connection {
         Ok(length - left)
     }
 
+    /// Returns the next bytes of a body as soon as there are any, and none at the end of the connection.
+    pub(crate) fn next_bytes(&mut self) -> io::Result<&[u8]> {
+        let mut length = self.ahead.len();
+        self.sink[..length].copy_from_slice(&self.ahead);
+        self.ahead.clear();
+        if length == 0 {
+            length = self.stream.read(&mut self.sink)?;
+        }
+        Ok(&self.sink[..length])
+    }
+
     /// Reads the body of `head`, which must not exceed `limit`.
     pub(crate) fn body(&mut self, head: &Head, limit: u64) -> io::Result<Vec<u8>> {
         if let Some(length) = head.content_length() {

@@ -49,6 +49,15 @@ pub(crate) fn load() -> String {
     read("/proc/loadavg").split(' ').take(3).collect::<Vec<_>>().join(" ")
 }
 
+/// Clock ticks of all processors since the start of the machine: the busy ones, and all.
+pub(crate) fn ticks() -> (u64, u64) {
+    let stat = read("/proc/stat");
+    // user, nice, system, idle, iowait, irq, softirq, steal
+    let ticks: Vec<u64> = stat.split_whitespace().skip(1).take(8).filter_map(|field| field.parse().ok()).collect();
+    let all = ticks.iter().sum();
+    (all - ticks.iter().skip(3).take(2).sum::<u64>(), all)
+}
+
 /// Fills the page cache, as it is on a machine that has been up for a while: with the holes of a sparse file, so that
 /// nothing is written. Without it a contestant pays, by chance, for memory that the hypervisor has to hand out again:
 /// a virtual machine may give free pages back after seconds, and taking one up costs more than filling it.

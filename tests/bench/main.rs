@@ -21,6 +21,7 @@ mod engines;
 mod footprint;
 mod gate;
 mod http;
+mod links;
 mod listings;
 mod load;
 mod machine;
@@ -46,7 +47,7 @@ fn main() -> ExitCode {
     let plan = match Plan::from_args(std::env::args().skip(1)) {
         Ok(Some(plan)) => plan,
         Ok(None) => {
-            println!("{USAGE}{}", names());
+            println!("{USAGE}{}\n\nParts of links: {}", names(), links::names());
             return ExitCode::SUCCESS;
         }
         Err(error) => {
@@ -116,6 +117,7 @@ fn measure(ground: &Ground, plan: &Plan) -> io::Result<String> {
     surveys::run(ground, plan, &mut report)?;
     mesh::run(ground, plan, &mut report)?;
     proxy::run(ground, plan, &mut report)?;
+    links::run(ground, plan, &mut report)?;
     machine.push_str(&format!("- Load average at the end: {}\n- {} rounds", machine::load(), plan.rounds));
     if plan.quick {
         machine.push_str("; quick run: the sizes are too small to judge by");

@@ -97,7 +97,7 @@ fn mesh(node: &TestNode) -> Value {
 }
 
 /// Whether a node has heard lately of so many sites, itself among them.
-fn sees(node: &TestNode, count: usize) -> bool {
+pub(crate) fn sees(node: &TestNode, count: usize) -> bool {
     let mesh = mesh(node);
     let fresh = mesh["sites"].as_array().map(|sites| sites.iter().filter(|site| site["fresh"] == true).count());
     fresh == Some(count)

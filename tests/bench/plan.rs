@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::client::PushStyle;
 use crate::footprint::AT_ONCE;
+use crate::links;
 use crate::machine;
 use crate::push::LAYERS;
 use crate::server::{Contestant, Ground};
@@ -19,12 +20,16 @@ Usage: cargo bench-node [OPTIONS]
   --rounds N         rounds of each measurement [5, with --quick 1]
   --seconds N        length of each timed pull measurement [4, with --quick 1]
   --only ROW[,ROW]   only these rows; may be repeated
+  --part PART[,PART] only these parts of the row links, which it selects; may be repeated
+  --case TEXT        only those cases of the row links whose name contains this; may be repeated
+  --logs DIR         keep the logs of the nodes of the row links there
   --records N        records of the row of that name [1000000, with --quick 20000]
   --quick            small sizes: shows that everything runs, not how fast it is
   --monolithic       push by POST and PUT in place of POST, PATCH and PUT
   --dir DIR          where the servers' directories go: a real disk, about 40 GiB of it free [target/bench]
   --portolan FILE    the binary to measure [target/release/portolan]
-  --against FILE     compare with another build, in place of the peers, in the pull and push rows
+  --against FILE     compare with another build, in place of the peers, in the pull and push rows;
+                     in the row links, the build whose CPU time is the bar [PORTOLAN_PREVIOUS]
   --no-build         don't build it first
 
 Rows: ";
@@ -80,11 +85,13 @@ pub(crate) enum Row {
     Growth,
     /// Through a cache, beside straight from the upstream.
     Proxy,
+    /// Images over thin, lossy and shared links.
+    Links,
 }
 
 impl Row {
     /// Every row, in the order in which they are measured.
-    pub(crate) const ALL: [Self; 24] = [
+    pub(crate) const ALL: [Self; 25] = [
         Self::Large1,
         Self::Large16,
         Self::Large64,
@@ -109,6 +116,7 @@ impl Row {
         Self::Rest,
         Self::Growth,
         Self::Proxy,
+        Self::Links,
     ];
 
     /// The name on the command line.
@@ -138,6 +146,7 @@ impl Row {
             Self::Rest => "rest",
             Self::Growth => "growth",
             Self::Proxy => "proxy",
+            Self::Links => "links",
         }
     }
 }
@@ -194,6 +203,8 @@ pub(crate) struct Plan {
     pub(crate) dir: Option<PathBuf>,
     /// Whether the sizes are those of the bars.
     pub(crate) quick: bool,
+    /// The selection within the row links.
+    pub(crate) links: links::Options,
     rows: Vec<Row>,
 }
 
@@ -206,6 +217,7 @@ impl Plan {
         let (mut rounds, mut seconds, mut records, mut rows) = (None, None, None, Vec::new());
         let (mut quick, mut build, mut style) = (false, true, PushStyle::Streamed);
         let (mut portolan, mut against, mut dir) = (None, None, None);
+        let mut links = links::Options::default();
         while let Some(arg) = args.next() {
             let mut value = || args.next().ok_or_else(|| format!("{arg} wants a value"));
             match arg.as_str() {
@@ -218,6 +230,12 @@ impl Plan {
                         rows.push(row.ok_or_else(|| format!("no row is called {name}; there are {}", names()))?);
                     }
                 }
+                "--part" => {
+                    value()?.split(',').try_for_each(|name| links.select(name))?;
+                    rows.push(Row::Links);
+                }
+                "--case" => links.cases.push(value()?),
+                "--logs" => links.logs = Some(value()?.into()),
                 "--quick" => quick = true,
                 "--monolithic" => style = PushStyle::Monolithic,
                 "--no-build" => build = false,
@@ -255,6 +273,7 @@ impl Plan {
             against,
             dir,
             quick,
+            links,
             rows: if rows.is_empty() { Row::ALL.to_vec() } else { rows },
         }))
     }
@@ -262,6 +281,9 @@ impl Plan {
     /// Bytes the run has on the disk at its fullest: the four servers of the pull stage, all rounds of the push stage,
     /// one server's pushes of the memory row, or the records; and a tenth more.
     pub(crate) fn disk(&self) -> u64 {
+        if self.rows.iter().all(|row| *row == Row::Links) {
+            return links::DISK;
+        }
         let pull = 4 * (self.large + self.cold * self.cold_blobs);
         let push = self.rounds * 5 * (self.pushed + self.small * self.pushes + 2 * LAYERS * self.layer);
         let memory = AT_ONCE * self.weighed;
@@ -333,6 +355,8 @@ mod tests {
         assert_eq!(some.rounds, 3);
         assert!(Row::ALL.into_iter().all(|row| plan("--quick").unwrap().unwrap().wants(row)));
         assert!(plan("--only smal").is_err_and(|error| error.contains("smal;")));
+        let part = plan("--part swarm,loss").unwrap().unwrap();
+        assert!(part.wants(Row::Links) && !part.wants(Row::Mesh) && plan("--part swam").is_err());
         assert!(plan("--rounds 0").is_err() && plan("--rounds").is_err() && plan("-h").unwrap().is_none());
     }
 }

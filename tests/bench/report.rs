@@ -20,6 +20,33 @@ pub(crate) enum Bar {
     Below(f64),
 }
 
+impl Bar {
+    /// The bar as the table shows it.
+    pub(crate) fn wanted(self) -> String {
+        match self {
+            Self::AtLeast(limit) => format!("≥ {limit}"),
+            Self::AtMost(limit) => format!("≤ {limit}"),
+            Self::Above(limit) => format!("> {limit}"),
+            Self::Below(limit) => format!("< {limit}"),
+        }
+    }
+
+    /// Whether a figure meets the bar.
+    pub(crate) fn is_met_by(self, figure: f64) -> bool {
+        match self {
+            Self::AtLeast(limit) => figure >= limit,
+            Self::AtMost(limit) => figure <= limit,
+            Self::Above(limit) => figure > limit,
+            Self::Below(limit) => figure < limit,
+        }
+    }
+}
+
+/// The last cell of a row.
+pub(crate) const fn verdict(is_met: bool) -> &'static str {
+    if is_met { "met" } else { "**not met**" }
+}
+
 /// What a row of the figures counts.
 #[derive(Clone, Copy)]
 pub(crate) enum Unit {
@@ -40,23 +67,16 @@ pub(crate) struct Report {
 impl Report {
     /// One bar. `None`: one of the sides could not be measured.
     pub(crate) fn bar(&mut self, what: &str, against: &str, bar: Bar, unit: &str, result: Option<Spread>) {
-        let wanted = match bar {
-            Bar::AtLeast(limit) => format!("≥ {limit}"),
-            Bar::AtMost(limit) => format!("≤ {limit}"),
-            Bar::Above(limit) => format!("> {limit}"),
-            Bar::Below(limit) => format!("< {limit}"),
-        };
         let (shown, verdict) = result.map_or(("not available".to_owned(), "–"), |spread| {
-            let met = match bar {
-                Bar::AtLeast(limit) => spread.median >= limit,
-                Bar::AtMost(limit) => spread.median <= limit,
-                Bar::Above(limit) => spread.median > limit,
-                Bar::Below(limit) => spread.median < limit,
-            };
-            (ranged(spread), if met { "met" } else { "**not met**" })
+            (ranged(spread), verdict(bar.is_met_by(spread.median)))
         });
+        self.row(&format!("| {what} | {against} | {}{unit} | {shown} | {verdict} |", bar.wanted()));
+    }
+
+    /// A finished row of the table of bars.
+    pub(crate) fn row(&mut self, row: &str) {
         // Writing to a String can't fail.
-        let _ = writeln!(self.bars, "| {what} | {against} | {wanted}{unit} | {shown} | {verdict} |");
+        let _ = writeln!(self.bars, "{row}");
     }
 
     /// One bar for each of the peers: Portolan's rate is above theirs.
@@ -141,7 +161,7 @@ fn cell(series: &Series, measure: impl Fn(&Sample) -> f64, unit: &str) -> String
 }
 
 /// Median and extremes; one figure when they are the same.
-fn ranged(spread: Spread) -> String {
+pub(crate) fn ranged(spread: Spread) -> String {
     if spread.min == spread.max {
         return short(spread.median);
     }
@@ -149,7 +169,7 @@ fn ranged(spread: Spread) -> String {
 }
 
 /// Three digits or so.
-fn short(value: f64) -> String {
+pub(crate) fn short(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),
         size if size >= 10.0 => format!("{value:.1}"),

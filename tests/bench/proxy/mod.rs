@@ -2,7 +2,7 @@
 //! back, and without one. The upstream is docker-registry; the same program as a cache is the rival.
 #![expect(clippy::expect_used, reason = "the kit fails by panics, and so does what is told with it")]
 
-mod world;
+pub(crate) mod world;
 
 use std::io;
 use std::net::SocketAddr;
@@ -105,7 +105,7 @@ fn fresh(upstream: &Upstream, source: &mut Source, layers: usize, tag: &str) -> 
 fn cold(ground: &Ground, plan: &Plan, report: &mut Report) {
     for (rate, link) in [(Some(FAST), "500 Mbit/s"), (None, "no limit")] {
         let cable = Cable::new(rate);
-        let upstream = Upstream::start(ground, &cable);
+        let upstream = Upstream::start(ground, cable.far(), Cable::FAR);
         let (ours, rival) = (Cache::portolan(ground, &cable), Cache::registry(ground, &cable));
         let ways = [
             Way { name: "straight", addr: upstream.addr, prefix: "" },
@@ -142,7 +142,7 @@ fn cold(ground: &Ground, plan: &Plan, report: &mut Report) {
 /// A thin uplink must be full while anybody waits for it.
 fn slow_line(ground: &Ground, plan: &Plan, report: &mut Report) {
     let cable = Cable::new(Some(SLOW));
-    let upstream = Upstream::start(ground, &cable);
+    let upstream = Upstream::start(ground, cable.far(), Cable::FAR);
     let ours = Cache::portolan(ground, &cable);
     let way = Way { name: "Portolan", addr: ours.addr, prefix: "hub/" };
     for clients in [1, CLIENTS] {
@@ -173,7 +173,7 @@ fn slow_line(ground: &Ground, plan: &Plan, report: &mut Report) {
 /// A tag that is here and young enough costs what a tag of one's own costs.
 fn warm(ground: &Ground, plan: &Plan, report: &mut Report) {
     let cable = Cable::new(None);
-    let upstream = Upstream::start(ground, &cable);
+    let upstream = Upstream::start(ground, cable.far(), Cable::FAR);
     let ours = Cache::portolan(ground, &cable);
     let image = fresh(&upstream, &mut Source::new(40, 1024), 1, "v1");
     let way = Way { name: "Portolan", addr: ours.addr, prefix: "hub/" };
@@ -235,7 +235,7 @@ fn at_once(
     layers: usize,
 ) -> (Option<Spread>, Option<Spread>) {
     let cable = Cable::new(None);
-    let upstream = Upstream::start(ground, &cable);
+    let upstream = Upstream::start(ground, cable.far(), Cable::FAR);
     let ours = Cache::portolan(ground, &cable);
     let mut source = Source::new(50 + clients as u64, plan.large);
     let images: Vec<Image> =

@@ -13,12 +13,13 @@ use tests::node::{Setup, TestNode};
 use tests::process::{Daemon, Signal};
 use tests::push;
 
+use crate::client::push_image;
 use crate::data::{Image, MANIFEST};
 use crate::http::Connection;
 use crate::server::Ground;
 
 /// Where every image is.
-pub(super) const REPOSITORY: &str = "bench/x";
+pub(crate) const REPOSITORY: &str = "bench/x";
 /// The project that Portolan has by itself.
 pub(super) const OWN: &str = "own";
 /// What clients say they can read.
@@ -47,37 +48,23 @@ impl Drop for Home {
 }
 
 /// The registry that images come from.
-pub(super) struct Upstream {
-    pub(super) addr: SocketAddr,
+pub(crate) struct Upstream {
+    pub(crate) addr: SocketAddr,
     space: Space,
     _daemon: Daemon,
     _home: Home,
 }
 
 impl Upstream {
-    pub(super) fn start(ground: &Ground, cable: &Cable) -> Self {
-        let (home, addr) = (Home::new(ground, "upstream"), SocketAddr::from((Cable::FAR, PORT)));
-        let daemon = registry(&home.0, addr, cable.far(), "");
-        Self { addr, space: cable.far().clone(), _daemon: daemon, _home: home }
+    pub(crate) fn start(ground: &Ground, space: &Space, address: Ipv4Addr) -> Self {
+        let (home, addr) = (Home::new(ground, "upstream"), SocketAddr::from((address, PORT)));
+        let daemon = registry(&home.0, addr, space, "");
+        Self { addr, space: space.clone(), _daemon: daemon, _home: home }
     }
 
     /// Pushes an image where nothing holds it back.
-    pub(super) fn push(&self, image: &Image, tag: &str) -> io::Result<()> {
-        let mut connection = self.space.inside(|| Connection::open(self.addr))?;
-        let mut put = |target: &str, kind: &str, body: &[&[u8]]| {
-            let head = connection.request("PUT", target, &[("Content-Type", kind)], body)?;
-            connection.discard(&head, None)?;
-            if head.status == 201 { Ok(()) } else { Err(io::Error::other(format!("{target}: {}", head.status))) }
-        };
-        for blob in &image.blobs {
-            let mut beginning = self.space.inside(|| Connection::open(self.addr))?;
-            let head = beginning.request("POST", &format!("/v2/{REPOSITORY}/blobs/uploads/"), &[], &[])?;
-            let location = head.header("location").unwrap_or_default();
-            // A path, or a whole address.
-            let path = location.find("/v2/").map_or(location, |at| &location[at..]);
-            put(&format!("{path}&digest={}", blob.digest), "application/octet-stream", &blob.parts())?;
-        }
-        put(&format!("/v2/{REPOSITORY}/manifests/{tag}"), MANIFEST, &[&image.manifest])
+    pub(crate) fn push(&self, image: &Image, tag: &str) -> io::Result<()> {
+        self.space.inside(|| push_image(self.addr, &[], REPOSITORY, tag, image))
     }
 }
 

@@ -1,0 +1,154 @@
+//! The row `links`: images between real nodes over emulated links ([`tests::net`]), with bytes counted on the wire. The
+//! nodes are driven only by their command line and by HTTP. A part consists of cases, each in a network of its own.
+#![expect(clippy::expect_used, reason = "the kit fails by panics, and so does a case")]
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tests::wait;
+
+use crate::load::now;
+use crate::plan::{Plan, Row};
+use crate::report::Report;
+use crate::server::Ground;
+
+use self::sheet::{Case, Sheet};
+
+mod bittorrent;
+mod cost;
+mod loss;
+mod meter;
+mod pull;
+mod sharing;
+mod sheet;
+mod site;
+mod small;
+mod stripes;
+mod swarm;
+mod trouble;
+mod uplink;
+
+const MIB: usize = 1 << 20;
+
+/// Bytes on the disk at the row's fullest.
+pub(crate) const DISK: u64 = 4 << 30;
+
+/// The longest wait for a step of a set-up.
+const SET_UP: Duration = Duration::from_secs(120);
+
+type Part = (&'static str, fn(&Rig<'_>));
+
+/// The parts, in the order in which they run.
+const PARTS: [Part; 8] = [
+    ("swarm", swarm::run),
+    ("uplink", uplink::run),
+    ("stripes", stripes::run),
+    ("loss", loss::run),
+    ("sharing", sharing::run),
+    ("small", small::run),
+    ("trouble", trouble::run),
+    ("cost", cost::run),
+];
+
+/// The names of all parts.
+pub(crate) fn names() -> String {
+    PARTS.map(|(name, _)| name).join(", ")
+}
+
+/// The row's options on the command line.
+#[derive(Default)]
+pub(crate) struct Options {
+    /// Names of parts; all if there is none.
+    parts: Vec<&'static str>,
+    /// Texts of which a case's name must contain one; all cases if there is none.
+    pub(crate) cases: Vec<String>,
+    /// The directory that keeps the nodes' logs.
+    pub(crate) logs: Option<PathBuf>,
+}
+
+impl Options {
+    /// Adds a part by its name.
+    pub(crate) fn select(&mut self, name: &str) -> Result<(), String> {
+        let part = PARTS.iter().find(|(part, _)| *part == name);
+        self.parts.push(part.ok_or_else(|| format!("no part is called {name}; there are {}", names()))?.0);
+        Ok(())
+    }
+}
+
+/// Measures the parts that the plan wants.
+pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
+    if !plan.wants(Row::Links) {
+        return Ok(());
+    }
+    if !tests::net::present() {
+        report.note("links: not available: no network namespaces can be made here".to_owned());
+        return Ok(());
+    }
+    let Options { parts, logs, .. } = &plan.links;
+    logs.iter().try_for_each(std::fs::create_dir_all)?;
+    for (name, part) in PARTS.into_iter().filter(|(name, _)| parts.is_empty() || parts.contains(name)) {
+        eprintln!("links: {name}");
+        let (begin, rig) = (now(), Rig { ground, plan, sheet: Sheet::default() });
+        rig.attempt(name, || part(&rig));
+        rig.sheet.copy_to(report);
+        eprintln!("links: {name} took {} s", begin.elapsed().as_secs());
+    }
+    Ok(())
+}
+
+/// The surroundings of a running part.
+struct Rig<'a> {
+    ground: &'a Ground,
+    plan: &'a Plan,
+    sheet: Sheet,
+}
+
+impl Rig<'_> {
+    /// The first value in a full run, the second in a quick one.
+    fn scaled<T>(&self, full: T, quick: T) -> T {
+        if self.plan.quick { quick } else { full }
+    }
+
+    /// The case of this name, unless the command line leaves it out.
+    fn case(&self, name: &str) -> Option<Case<'_>> {
+        let texts = &self.plan.links.cases;
+        (texts.is_empty() || texts.iter().any(|text| name.contains(text))).then(|| self.sheet.case(name))
+    }
+
+    /// Runs something that may panic. The figures up to then stand.
+    fn attempt(&self, name: &str, act: impl FnOnce()) {
+        if catch_unwind(AssertUnwindSafe(act)).is_err() {
+            self.sheet.case(name).failed("set-up", "see the error output");
+        }
+    }
+
+    /// Runs cases side by side, `width` at a time. Each has a thread, with which the nodes that it starts end.
+    fn side_by_side<T: Sync>(&self, width: usize, cases: &[(String, T)], run: impl Fn(&Case<'_>, &T, Start) + Sync) {
+        let wanted: Vec<_> = cases.iter().filter_map(|(name, setting)| Some((self.case(name)?, setting))).collect();
+        for wave in wanted.chunks(width) {
+            std::thread::scope(|scope| {
+                let (waiting, run) = (Arc::new(()), &run);
+                for (case, setting) in wave {
+                    let start = Start(Arc::clone(&waiting));
+                    scope.spawn(move || self.attempt(case.name(), || run(case, setting, start)));
+                }
+            });
+        }
+    }
+}
+
+/// A barrier between set-up and measurement, so that one case's pushes do not disturb another's figures. A case that
+/// panics drops its share, and holds nobody up.
+struct Start(Arc<()>);
+
+impl Start {
+    /// Waits until all cases of the wave are set up.
+    fn together(self) {
+        let others = Arc::downgrade(&self.0);
+        drop(self);
+        wait::within(SET_UP, || (others.strong_count() == 0).then_some(()));
+    }
+}
