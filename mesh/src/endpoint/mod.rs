@@ -7,7 +7,9 @@
 #[cfg(test)]
 mod by_tcp;
 mod caps;
+mod circuit;
 mod dial;
+mod dial_back;
 #[cfg(test)]
 mod hostile;
 mod listener;
@@ -34,7 +36,7 @@ use tokio::sync::{Semaphore, mpsc};
 use crate::certificate::{Certificate, ExpectedPeer, PeerTls};
 use crate::guard::{Guard, Guards};
 use crate::hello::{AdmittedPeer, Door, HELLO_TIME, HelloContext, HelloError, Versions};
-use crate::link::{CloseCode, Lane, Link, LinkContext, LinkLimits, WeakLink, quic};
+use crate::link::{CloseCode, Lane, Link, LinkContext, LinkLimits, LinkTransport, WeakLink, quic};
 use crate::tasks::Tasks;
 pub use caps::Caps;
 use caps::{Pass, Place, Places};
@@ -423,8 +425,12 @@ impl Inner {
         let links = peers.entry(of).or_default();
         links.retain(WeakLink::is_open);
         links.push(link.loose());
-        if links.len() > self.config.caps.links_per_peer.max(1) && self.host.guards.has(Guard::Peer) {
-            links.remove(0).close(CloseCode::TOO_MANY);
+        // Relayed links count apart, so that a direct link ends no transfer on the one it replaces.
+        let is_relayed = |link: &Link| link.path() == LinkTransport::Relay;
+        let alike = links.iter().filter_map(WeakLink::open_link).filter(|other| is_relayed(other) == is_relayed(link));
+        let alike: Vec<Link> = alike.collect();
+        if alike.len() > self.config.caps.links_per_peer.max(1) && self.host.guards.has(Guard::Peer) {
+            alike[0].close(CloseCode::TOO_MANY);
         }
         drop(peers);
         let (ended, inner) = (link.closed(), Arc::downgrade(self));

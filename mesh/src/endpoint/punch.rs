@@ -95,5 +95,5 @@ async fn two_that_dial_each_other_at_once_pass_the_filters_before_both() {
     assert!(ours.is_ok() || theirs.is_ok(), "{ours:?} {theirs:?}");
     // The way is open for whatever both have to say.
     let blobs = soon(two.endpoint.dial(one.key, &[one.quic()], Lane::Blob)).await.unwrap();
-    assert_eq!(blobs.link.path(), crate::link::LinkTransport::Quic);
+    assert_eq!(blobs.link.path(), LinkTransport::Quic);
 }

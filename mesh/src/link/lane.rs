@@ -52,6 +52,8 @@ pub enum LinkTransport {
     Quic,
     /// HTTP/2 over TLS over TCP.
     Tcp,
+    /// HTTP/2 over TLS through a circuit at a common neighbour, which sees only ciphertext.
+    Relay,
     /// Nothing but memory, in tests.
     Memory,
 }

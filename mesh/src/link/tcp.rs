@@ -1,5 +1,5 @@
-//! A link over HTTP/2 over TLS over TCP, for where UDP does not pass: one request for each exchange. The task that
-//! drives the connection owns it; the link owns the word that ends that task.
+//! A link over HTTP/2 over TLS over TCP, for where UDP does not pass, or over a relay's circuit: one request for each
+//! exchange. The task that drives the connection owns it; the link owns the word that ends that task.
 //!
 //! HTTP/2 lets only the dialler begin a request. So it makes one that stays open, `/calls`, on whose answer the other
 //! end says one byte for each exchange it wants to begin; the dialler then makes a request `/call`, and that is it. How
@@ -19,6 +19,7 @@ use h2::server::SendResponse;
 use h2::{Ping, PingPong, Reason, RecvStream, SendStream};
 use http::{Method, Request, Response};
 use protocol::identity::NodeKey;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio_rustls::TlsStream;
@@ -46,6 +47,23 @@ const EXCHANGE: &str = "/exchange";
 const CALLS: &str = "/calls";
 const CALL: &str = "/call";
 
+/// A byte stream under TLS.
+pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send + 'static {
+    /// The transport of a link over it.
+    const TRANSPORT: LinkTransport;
+
+    /// The peer's address, if the stream leads straight to it.
+    fn remote(&self) -> Option<SocketAddr>;
+}
+
+impl ByteStream for TcpStream {
+    const TRANSPORT: LinkTransport = LinkTransport::Tcp;
+
+    fn remote(&self) -> Option<SocketAddr> {
+        self.peer_addr().ok().map(plain)
+    }
+}
+
 /// The place of a stream among those allowed; given back when both its halves are gone.
 type Place = Arc<OwnedSemaphorePermit>;
 
@@ -54,6 +72,8 @@ pub(super) struct Carrier {
     /// Streams this side allows.
     slots: Arc<Semaphore>,
     window: watch::Sender<u32>,
+    /// The window that the link was made for.
+    max_window: u32,
     farewell: watch::Sender<Option<CloseCode>>,
 }
 
@@ -102,7 +122,7 @@ impl Carrier {
 
     pub(super) fn admit(&self, limits: &LinkLimits) {
         self.slots.add_permits((limits.streams as usize).saturating_sub(self.slots.available_permits()));
-        self.window.send_replace(limits.window);
+        self.window.send_replace(limits.window.min(self.max_window));
     }
 
     pub(super) fn close(&self, code: CloseCode) {
@@ -202,18 +222,19 @@ fn end_of(reason: Option<Reason>) -> LinkEnd {
 struct Proven {
     peer: NodeKey,
     lane: Lane,
-    remote: SocketAddr,
+    remote: Option<SocketAddr>,
+    path: LinkTransport,
 }
 
 impl Proven {
-    fn of(tls: &TlsStream<TcpStream>) -> Option<Self> {
-        let (tcp, session) = tls.get_ref();
+    fn of<S: ByteStream>(tls: &TlsStream<S>) -> Option<Self> {
+        let (stream, session) = tls.get_ref();
         let lane = Lane::of(session.alpn_protocol()?)?;
-        Some(Self { peer: proven(session.peer_certificates())?, lane, remote: plain(tcp.peer_addr().ok()?) })
+        Some(Self { peer: proven(session.peer_certificates())?, lane, remote: stream.remote(), path: S::TRANSPORT })
     }
 
     fn facts(&self, dialled: bool) -> Facts {
-        Facts { peer: self.peer, remote: Some(self.remote), path: LinkTransport::Tcp, dialled }
+        Facts { peer: self.peer, remote: self.remote, path: self.path, dialled }
     }
 }
 
@@ -223,7 +244,7 @@ fn first_window(setting: &LinkContext) -> u32 {
 }
 
 /// A link for the one that dialled.
-pub(crate) async fn dialled(tls: TlsStream<TcpStream>, setting: &LinkContext) -> Option<Link> {
+pub(crate) async fn dialled(tls: TlsStream<impl ByteStream>, setting: &LinkContext) -> Option<Link> {
     let proven = Proven::of(&tls)?;
     let limits = setting.limits;
     let (requests, connection) = h2::client::Builder::new()
@@ -242,12 +263,12 @@ pub(crate) async fn dialled(tls: TlsStream<TcpStream>, setting: &LinkContext) ->
     let (ToPeer { to, .. }, calls) = request(&requests, CALLS, None).await?;
     terms.tasks.spawn("connection of a link", drive(connection, to, terms.clone(), windows, said));
     let calling = Streams::Calls { calls, pending: 0, requests: requests.clone(), slots: Arc::clone(&slots) };
-    let carrier = Carrier { role: Role::Dialler(requests), slots, window, farewell };
+    let carrier = Carrier { role: Role::Dialler(requests), slots, window, max_window: limits.window, farewell };
     Some(Link::new(proven.facts(true), terms, super::Carrier::Tcp(carrier), Source::Tcp(calling)))
 }
 
 /// A link for the one that was dialled.
-pub(crate) async fn accepted(tls: TlsStream<TcpStream>, setting: &LinkContext) -> Option<Link> {
+pub(crate) async fn accepted(tls: TlsStream<impl ByteStream>, setting: &LinkContext) -> Option<Link> {
     let proven = Proven::of(&tls)?;
     let limits = setting.limits;
     // Requests, calls that are answered, and the one that stays open.
@@ -272,7 +293,7 @@ pub(crate) async fn accepted(tls: TlsStream<TcpStream>, setting: &LinkContext) -
     let bounded = setting.guards.has(Guard::Streams);
     let source = Source::Tcp(Streams::Requests { queue, slots: Arc::clone(&slots), bounded });
     let asking = Arc::new(Semaphore::new(limits.streams.max(1) as usize));
-    let carrier = Carrier { role: Role::Dialled { asks, asking }, slots, window, farewell };
+    let carrier = Carrier { role: Role::Dialled { asks, asking }, slots, window, max_window: limits.window, farewell };
     Some(Link::new(proven.facts(false), terms, super::Carrier::Tcp(carrier), source))
 }
 
@@ -314,7 +335,7 @@ fn reason(code: CloseCode) -> Reason {
 
 /// The dialler's connection, until it ends.
 async fn drive(
-    mut connection: h2::client::Connection<TlsStream<TcpStream>, Bytes>,
+    mut connection: h2::client::Connection<TlsStream<impl ByteStream>, Bytes>,
     mut calls: SendStream<Bytes>,
     terms: Terms,
     mut windows: watch::Receiver<u32>,
@@ -364,7 +385,7 @@ impl Serving {
     /// Until it ends.
     async fn serve(
         mut self,
-        mut connection: h2::server::Connection<TlsStream<TcpStream>, Bytes>,
+        mut connection: h2::server::Connection<TlsStream<impl ByteStream>, Bytes>,
         mut windows: watch::Receiver<u32>,
         mut farewell: watch::Receiver<Option<CloseCode>>,
     ) {

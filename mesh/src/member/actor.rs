@@ -161,7 +161,8 @@ impl Actor {
             waiting: BTreeMap::new(),
         };
         tasks.spawn("records on their way in", keeping.run(events.clone()));
-        let carrier = Carrier { store, services, giver, clock, guards, tasks, events, keeper };
+        let nat = super::nat::Nat::start(me, &network, &store, &services, &clock, &tasks, &events);
+        let carrier = Carrier { store, services, giver, clock, guards, tasks, events, keeper, nat };
         Ok(Self {
             me,
             carrier,
@@ -261,7 +262,7 @@ impl Actor {
         let mut fields = self.carrier.services.fields();
         fields.lag = now.saturating_sub(self.agreed().unwrap_or(self.born)).as_secs();
         fields.counts.records = self.shelf.len() as u64;
-        for at in self.mirror.seen().iter().map(ToString::to_string) {
+        for at in self.carrier.nat.mapped().iter().chain(&self.mirror.seen()).map(ToString::to_string) {
             if fields.addresses.len() < presence::MAX_ADDRESSES && !fields.addresses.contains(&at) {
                 fields.addresses.push(at);
             }

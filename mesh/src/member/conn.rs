@@ -16,6 +16,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::decline::{self, Declines};
 use super::keeper::{self, Job};
+use super::nat::{Nat, NatRequest, NatServer};
 use super::reach::{ASK_TIME, Introductions, QUIC_AFTER, Question};
 use super::{Event, Stream, Which, wire};
 use crate::exchange::{BlobServer, LinkBlobServer, is_about_blobs};
@@ -86,6 +87,7 @@ pub(super) struct Carrier {
     pub(super) tasks: Tasks,
     pub(super) events: mpsc::Sender<Event>,
     pub(super) keeper: mpsc::Sender<Job>,
+    pub(super) nat: Arc<Nat>,
 }
 
 impl Carrier {
@@ -164,6 +166,7 @@ impl Carrier {
         let served = Arc::new(Semaphore::new(MAX_SERVED));
         let services = Arc::new(Semaphore::new(MAX_SERVICES));
         let blobs = LinkBlobServer::new(link.clone(), Arc::clone(&self.giver));
+        let mut nat = NatServer::new(Arc::clone(&self.nat), link.clone());
         let (mut said, mut meetings) = ([false; 3], 0);
         while let Ok(exchange) = link.accept().await {
             let head = exchange.head.clone();
@@ -203,6 +206,8 @@ impl Carrier {
                     }
                     drop(place);
                 });
+            } else if let Some(request) = NatRequest::of(&head) {
+                nat.answer(request, exchange);
             } else if is_about_blobs(&head) {
                 // Who can't be dialled asks over the link it dialled, and is asked over it.
                 blobs.answer(exchange);

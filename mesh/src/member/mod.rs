@@ -16,7 +16,9 @@ mod hostile;
 mod keeper;
 #[cfg(test)]
 mod limit_tests;
+mod links;
 mod mirror;
+mod nat;
 mod peers;
 mod reach;
 mod shelf;
@@ -31,7 +33,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -40,7 +42,7 @@ use protocol::record::{MeshId, RecordId, ScopeId, StoredRecord};
 use protocol::seam::{Clock, Entropy};
 use protocol::site::{ReconcileFrame, ReconcileId};
 use protocol::{Digest, presence};
-use tokio::sync::{OnceCell, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::beacon::{Beacon, BeaconIdentity, NearbySite};
 use crate::endpoint::{Arrival, Endpoint, PeerAddress};
@@ -53,6 +55,9 @@ use crate::tasks::Tasks;
 pub use absence::{FailedDial, PeerAbsence};
 use actor::Actor;
 use conn::{ConnId, Out};
+use links::{Dialling, LinkCache};
+use nat::Nat;
+pub use nat::{PortMapping, Reachability};
 use reach::{Guide, Way};
 pub use usage::RecordLimitState;
 
@@ -61,12 +66,6 @@ const FAREWELL: Duration = Duration::from_secs(3);
 
 /// Events that wait for the actor; whoever has more waits.
 const EVENTS: usize = 1024;
-
-/// Most blob links kept open for later use.
-const MAX_LINKS: usize = 64;
-
-/// How long an unused blob link stays.
-const LINK_STAYS: Duration = Duration::from_secs(60);
 
 /// The way to other sites: the endpoint, or a stand-in in tests.
 pub trait Network: Debug + Send + Sync + 'static {
@@ -81,6 +80,11 @@ pub trait Network: Debug + Send + Sync + 'static {
 
     /// See [`Endpoint::blob_links`].
     fn blob_links(&self) -> Vec<Link>;
+
+    /// The endpoint that circuits, dial-backs and port mappings need; a network in memory has none.
+    fn endpoint(&self) -> Option<&Endpoint> {
+        None
+    }
 }
 
 /// A dial on its way.
@@ -101,6 +105,10 @@ impl Network for Endpoint {
 
     fn blob_links(&self) -> Vec<Link> {
         Self::blob_links(self)
+    }
+
+    fn endpoint(&self) -> Option<&Endpoint> {
+        Some(self)
     }
 }
 
@@ -287,16 +295,11 @@ pub struct MeshMember {
     network: Arc<dyn Network>,
     clock: Arc<dyn Clock>,
     tasks: Tasks,
-    links: Arc<Mutex<Links>>,
+    links: Arc<LinkCache>,
+    nat: Arc<Nat>,
     dials: Mutex<BTreeMap<NodeKey, Arc<Dialling>>>,
     usage: usage::AuthorUsage,
 }
-
-/// Blob links kept for later use, and when each was used last.
-type Links = BTreeMap<NodeKey, (Link, Duration)>;
-
-/// What comes of a dial for such a link, for all who want it.
-type Dialling = OnceCell<Result<Link, HelloError>>;
 
 impl MeshMember {
     /// Reads what there is of records, and begins to take part.
@@ -318,6 +321,7 @@ impl MeshMember {
         }
         let actor = Actor::open(parts, guards, tasks.clone(), events.clone()).await?;
         let usage = actor.usage.clone();
+        let nat = Arc::clone(&actor.carrier.nat);
         tasks.spawn("member of the mesh", actor.run(queue));
         let (door, arrivals) = (Arc::clone(&network), events.clone());
         tasks.spawn("arrivals of peers", async move {
@@ -327,17 +331,8 @@ impl MeshMember {
                 }
             }
         });
-        let links = Arc::new(Mutex::new(Links::new()));
-        let (resting, at) = (Arc::clone(&links), Arc::clone(&clock));
-        tasks.spawn("unused links", async move {
-            loop {
-                at.sleep(LINK_STAYS).await;
-                let now = at.monotonic();
-                let mut links = resting.lock().unwrap_or_else(PoisonError::into_inner);
-                links.retain(|_, (link, used)| link.end().is_none() && now.saturating_sub(*used) < LINK_STAYS);
-            }
-        });
-        Ok(Arc::new(Self { commands: events, network, clock, tasks, links, dials: Mutex::default(), usage }))
+        let links = LinkCache::start(&clock, &tasks);
+        Ok(Arc::new(Self { commands: events, network, clock, tasks, links, nat, dials: Mutex::default(), usage }))
     }
 
     /// Leaves: peers are told, and nothing is sent or taken any more.
@@ -347,7 +342,7 @@ impl MeshMember {
             () = self.clock.sleep(FAREWELL) => {}
         }
         self.tasks.end();
-        self.links().clear();
+        self.links.clear();
         tokio::select! {
             () = self.tasks.ended() => {}
             () = self.clock.sleep(FAREWELL) => {}
@@ -442,92 +437,6 @@ impl MeshMember {
     /// The link over which this site takes part with a peer, while there is one.
     pub async fn connected(&self, peer: NodeKey) -> Option<Link> {
         self.ask(|reply| Command::Way(peer, reply)).await?.0
-    }
-
-    fn links(&self) -> std::sync::MutexGuard<'_, Links> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn dials(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeKey, Arc<Dialling>>> {
-        self.dials.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// A link for bulk and for the node's services to a peer: the one there is, or a new one.
-    ///
-    /// Whoever wants one while it is dialled waits for the same: a site keeps few links to a peer, and closes the oldest
-    /// for one more, whatever is under way on it.
-    ///
-    /// # Errors
-    /// [`HelloError`].
-    pub async fn link(&self, peer: NodeKey) -> Result<Link, HelloError> {
-        if let Some(link) = self.known_link(peer) {
-            return Ok(link);
-        }
-        let dialling = Arc::clone(self.dials().entry(peer).or_default());
-        let outcome = dialling.get_or_init(|| self.new_link(peer)).await.clone();
-        let mut dials = self.dials();
-        if dials.get(&peer).is_some_and(|known| Arc::ptr_eq(known, &dialling)) {
-            dials.remove(&peer);
-        }
-        outcome
-    }
-
-    fn known_link(&self, peer: NodeKey) -> Option<Link> {
-        let (now, mut links) = (self.clock.monotonic(), self.links());
-        links.retain(|_, (link, used)| link.end().is_none() && now.saturating_sub(*used) < LINK_STAYS);
-        let (link, used) = links.get_mut(&peer)?;
-        *used = now;
-        Some(link.clone())
-    }
-
-    async fn new_link(&self, peer: NodeKey) -> Result<Link, HelloError> {
-        // One may have come since it was looked for.
-        if let Some(link) = self.known_link(peer) {
-            return Ok(link);
-        }
-        let (control, way) = self.ask(|reply| Command::Way(peer, reply)).await.ok_or(HelloError::Busy)?;
-        let guide = Guide { clock: Arc::clone(&self.clock), tasks: self.tasks.clone() };
-        match guide.reach(&*self.network, peer, way, Lane::Blob).await {
-            Ok(AdmittedPeer { grant: Some(_), link, .. }) => {
-                let mut links = self.links();
-                if links.len() >= MAX_LINKS {
-                    let oldest = links.iter().min_by_key(|(_, (_, used))| *used).map(|(peer, _)| *peer);
-                    oldest.and_then(|oldest| links.remove(&oldest));
-                }
-                links.insert(peer, (link.clone(), self.clock.monotonic()));
-                Ok(link)
-            }
-            Ok(_) => Err(HelloError::NotAdmitted("the peer may only renew its grant")),
-            // Who can't be dialled, behind a NAT, has dialled us: its control link carries exchanges as well.
-            Err(why) => control.ok_or(why),
-        }
-    }
-
-    /// A link for one question that is not worth any disturbance: an open one, or a new one that closes when it is dropped.
-    /// It uses up no introduction, and is not dialled while it would push another link out of its place.
-    ///
-    /// # Errors
-    /// [`HelloError`].
-    pub async fn link_for_question(&self, peer: NodeKey) -> Result<Link, HelloError> {
-        let (control, way) = self.ask(|reply| Command::Way(peer, reply)).await.ok_or(HelloError::Busy)?;
-        let kept = || self.links().get(&peer).map(|(link, _)| link.clone()).filter(|link| link.end().is_none());
-        if let Some(link) = control.or_else(kept) {
-            return Ok(link);
-        }
-        // Two sites keep two blob links at most, and close the oldest for a third.
-        let open = self.network.blob_links().iter().filter(|link| link.peer() == peer).count();
-        if open + usize::from(self.dials().contains_key(&peer)) > 1 {
-            return Err(HelloError::Busy);
-        }
-        match self.network.dial(peer, way.addresses, Lane::Blob).await? {
-            AdmittedPeer { grant: Some(_), link, .. } => Ok(link),
-            AdmittedPeer { .. } => Err(HelloError::NotAdmitted("the peer may only renew its grant")),
-        }
-    }
-
-    /// A link gave no answer: the next one who asks for a link to that peer gets another. Who uses it may go on.
-    pub fn doubt(&self, link: &Link) {
-        self.links().remove(&link.peer());
     }
 
     /// A link over which a peer may give this site a new grant: any other one while its grant holds, and one for nothing

@@ -112,7 +112,7 @@ impl Actor {
                 if let Some(remote) = met.link.remote() {
                     let address = match met.link.path() {
                         LinkTransport::Quic | LinkTransport::Memory => PeerAddress::Quic(remote),
-                        LinkTransport::Tcp => PeerAddress::Tcp(remote),
+                        LinkTransport::Tcp | LinkTransport::Relay => PeerAddress::Tcp(remote),
                     };
                     self.book.worked(peer, address, now);
                 }

@@ -209,7 +209,7 @@ impl Guide {
 fn seen_at(link: &Link) -> Option<SocketAddr> {
     match link.path() {
         LinkTransport::Quic | LinkTransport::Memory => link.remote(),
-        LinkTransport::Tcp => None,
+        LinkTransport::Tcp | LinkTransport::Relay => None,
     }
 }
 

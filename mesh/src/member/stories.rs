@@ -210,7 +210,7 @@ impl RecordStore for Store {
 
 /// A node that has nothing but its records.
 #[derive(Debug)]
-struct Bare;
+pub(super) struct Bare;
 
 impl Services for Bare {
     fn serve(&self, _: NodeKey, _: PeerTerms, exchange: Exchange) -> PortFuture<'_, ()> {
@@ -902,7 +902,7 @@ async fn a_blob_comes_over_a_link_for_blobs_and_over_the_one_there_is() {
         if !can_dial {
             // As behind a NAT: the control link stands, and nobody can be dialled.
             scene.wires.doors.lock().unwrap().clear();
-            member.links().clear();
+            member.links.clear();
         }
         let link = member.link(key(1)).await.unwrap();
         assert_eq!(link.lane(), if can_dial { Lane::Blob } else { Lane::Control });

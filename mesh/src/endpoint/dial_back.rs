@@ -1,0 +1,40 @@
+//! The dial-back of a reachability test: a TLS handshake from a new port, for which no NAT holds a mapping.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+
+use protocol::identity::NodeKey;
+use quinn::TokioRuntime;
+use quinn::crypto::rustls::QuicClientConfig;
+use rustls_pki_types::ServerName;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use super::dial::NAME;
+use super::{Endpoint, PeerAddress};
+use crate::certificate::ExpectedPeer;
+use crate::link::Lane;
+
+impl Endpoint {
+    /// Succeeds when the peer proves its key at the address. No link comes of it. The caller bounds the wait.
+    pub(crate) async fn dial_back(&self, peer: NodeKey, address: PeerAddress) -> Option<()> {
+        let tls = self.inner.tls.client(ExpectedPeer::Node(peer), Lane::Control.alpn()).ok()?;
+        match address {
+            PeerAddress::Quic(address) => {
+                let any: IpAddr =
+                    if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+                let socket = UdpSocket::bind(SocketAddr::new(any, 0)).ok()?;
+                let endpoint =
+                    quinn::Endpoint::new(quinn::EndpointConfig::default(), None, socket, Arc::new(TokioRuntime))
+                        .ok()?;
+                let config = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).ok()?));
+                endpoint.connect_with(config, address, NAME).ok()?.await.ok().map(drop)
+            }
+            PeerAddress::Tcp(address) => {
+                let stream = TcpStream::connect(address).await.ok()?;
+                let connecting = TlsConnector::from(Arc::new(tls)).connect(ServerName::try_from(NAME).ok()?, stream);
+                connecting.await.ok().map(drop)
+            }
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! NAT traversal by libp2p: circuit relay, reachability tests (AutoNAT) and port mapping (UPnP).
+//!
+//! libp2p has no socket and no handshake here: its streams are streams of control links, so only admitted sites reach it.
+//! All of it runs on demand, and an idle mesh sends nothing for it.
+
+mod autonat;
+mod relay;
+mod stream;
+#[cfg(test)]
+mod tests;
+mod transport;
+mod upnp;
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use protocol::identity::NodeKey;
+use protocol::seam::Clock;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+use super::reach::Way;
+use super::{Command, Event, Network};
+use crate::link::{Exchange, Link};
+use crate::pace::{Bucket, RateLimit};
+use crate::ports::{RecordStore, Services};
+use crate::tasks::Tasks;
+pub use autonat::Reachability;
+pub use upnp::PortMapping;
+
+/// Most requests of one neighbour that are served at once.
+const MAX_SERVED: usize = 16;
+
+/// The time limit of a request, for both sides.
+const REQUEST_TIME: Duration = Duration::from_secs(8);
+
+/// The rate of dial-backs for one neighbour.
+const DIAL_BACKS: RateLimit = RateLimit { per_second: 1, burst: 32 };
+
+/// The streams that a neighbour may open, by their heads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NatRequest {
+    /// A site asks a relay to prepare a circuit to another site.
+    Relay,
+    /// A relay asks that other site to make a reservation.
+    Reserve,
+    /// A libp2p stream to a relay.
+    Hop,
+    /// A libp2p stream from a relay.
+    Stop,
+    /// A libp2p stream that asks for a dial-back.
+    Autonat,
+}
+
+impl NatRequest {
+    const fn head(self) -> &'static [u8] {
+        match self {
+            Self::Relay => b"relay/1",
+            Self::Reserve => b"reserve/1",
+            Self::Hop => b"libp2p/hop/1",
+            Self::Stop => b"libp2p/stop/1",
+            Self::Autonat => b"libp2p/autonat/1",
+        }
+    }
+
+    pub(super) fn of(head: &[u8]) -> Option<Self> {
+        [Self::Relay, Self::Reserve, Self::Hop, Self::Stop, Self::Autonat].into_iter().find(|one| one.head() == head)
+    }
+}
+
+/// The state of NAT traversal at one site.
+pub(super) struct Nat {
+    me: NodeKey,
+    network: Arc<dyn Network>,
+    store: Arc<dyn RecordStore>,
+    services: Arc<dyn Services>,
+    clock: Arc<dyn Clock>,
+    tasks: Tasks,
+    events: mpsc::Sender<Event>,
+    relay: relay::Relay,
+    mapping: Mutex<PortMapping>,
+}
+
+impl Nat {
+    pub(super) fn start(
+        me: NodeKey,
+        network: &Arc<dyn Network>,
+        store: &Arc<dyn RecordStore>,
+        services: &Arc<dyn Services>,
+        clock: &Arc<dyn Clock>,
+        tasks: &Tasks,
+        events: &mpsc::Sender<Event>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            me,
+            network: Arc::clone(network),
+            store: Arc::clone(store),
+            services: Arc::clone(services),
+            clock: Arc::clone(clock),
+            tasks: tasks.clone(),
+            events: events.clone(),
+            relay: relay::Relay::start(me, network, store, tasks),
+            mapping: Mutex::new(PortMapping::Off),
+        })
+    }
+
+    /// The control link to a site, and those to some other neighbours.
+    async fn way(&self, site: NodeKey) -> Option<(Option<Link>, Way)> {
+        let (reply, answer) = oneshot::channel();
+        self.events.send(Event::Command(Command::Way(site, reply))).await.ok()?;
+        answer.await.ok()
+    }
+
+    async fn within<T>(&self, time: Duration, work: impl Future<Output = Option<T>>) -> Option<T> {
+        tokio::select! {
+            outcome = work => outcome,
+            () = self.clock.sleep(time) => None,
+        }
+    }
+}
+
+impl fmt::Debug for Nat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Nat")
+    }
+}
+
+/// Serves the requests of one neighbour. A request above a limit is dropped, which the neighbour takes as a refusal.
+pub(super) struct NatServer {
+    nat: Arc<Nat>,
+    link: Link,
+    served: Arc<Semaphore>,
+    dial_backs: Bucket,
+    reserved: Arc<relay::LastReservation>,
+}
+
+impl NatServer {
+    pub(super) fn new(nat: Arc<Nat>, link: Link) -> Self {
+        let dial_backs = Bucket::new(DIAL_BACKS, nat.clock.monotonic());
+        Self { nat, link, served: Arc::new(Semaphore::new(MAX_SERVED)), dial_backs, reserved: Arc::default() }
+    }
+
+    pub(super) fn answer(&mut self, request: NatRequest, exchange: Exchange) {
+        let (nat, link) = (Arc::clone(&self.nat), self.link.clone());
+        match request {
+            NatRequest::Hop => nat.relay.server.deliver(&link, exchange),
+            NatRequest::Stop => nat.relay.client.connections.deliver(&link, exchange),
+            NatRequest::Relay => self.spawn(async move { nat.prepare_circuit(&link, exchange).await }),
+            NatRequest::Reserve => {
+                let reserved = Arc::clone(&self.reserved);
+                self.spawn(async move { nat.reserve(&link, &reserved, exchange).await });
+            }
+            NatRequest::Autonat => {
+                if self.dial_backs.take(nat.clock.monotonic()).is_ok() {
+                    self.spawn(nat.serve_autonat(link, exchange));
+                }
+            }
+        }
+    }
+
+    fn spawn(&self, work: impl Future<Output = Option<()>> + Send + 'static) {
+        let Ok(place) = Arc::clone(&self.served).try_acquire_owned() else { return };
+        let (nat, work) = (Arc::clone(&self.nat), Box::pin(work));
+        self.nat.tasks.spawn("NAT traversal for a neighbour", async move {
+            nat.within(REQUEST_TIME, work).await;
+            drop(place);
+        });
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
