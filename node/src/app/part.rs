@@ -190,6 +190,9 @@ impl Taken {
             entropy: Arc::clone(&world.entropy),
         })
         .await?;
+        if config.mesh.port_mapping {
+            member.map_port();
+        }
         site.takes_part(Arc::clone(&member));
         follow_rights(Arc::clone(&endpoint), Arc::clone(site), scope);
         tracing::info!(%listen, site = site.name(), "this node takes part in its mesh");

@@ -147,6 +147,7 @@ pub struct MeshLink {
 pub enum LinkPath {
     Quic,
     Tcp,
+    Relay,
 }
 
 /// The newest tagged images that a site lacks.

@@ -245,11 +245,42 @@ impl SiteReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SitePing {
     pub site: String,
-    /// The transport: `quic` or `tcp`.
+    /// The transport: `quic`, `tcp`, or `relay` for a circuit through another site.
     pub path: String,
     pub remote: Option<SocketAddr>,
     /// The time of each round trip.
     pub microseconds: Vec<u64>,
+}
+
+/// The result of a test in which neighbours dial this site back, and the state of its port mapping.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteReachability {
+    pub state: ReachabilityState,
+    /// The addresses at which the site was reached, such as `quic:203.0.113.7:7420`.
+    pub addresses: Vec<String>,
+    /// Whether all these addresses are private, so that the test says nothing about the internet.
+    pub private: bool,
+    /// Null unless `mesh.port_mapping` is on.
+    pub port_mapping: Option<PortMappingStatus>,
+}
+
+/// Whether other sites can dial this site. It is unknown with `no_neighbour`, and with `no_answer` from all neighbours.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ReachabilityState {
+    Reachable,
+    Unreachable,
+    NoNeighbour,
+    NoAnswer,
+}
+
+/// The port mapping at the LAN's router. Both fields are empty until the first attempt has ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PortMappingStatus {
+    /// The public addresses that the router forwards.
+    pub addresses: Vec<String>,
+    /// The cause of the last attempt's failure.
+    pub error: Option<String>,
 }
 
 /// A site and its labels. A request names the labels to change, and an empty value removes one. The answer has all

@@ -1,5 +1,6 @@
 //! Real sites on real networks: bad lines, NAT, no UDP, partitions, kills; each site in a network of its own.
 
+mod nat;
 mod residency;
 mod schedules;
 mod sites;
@@ -39,8 +40,13 @@ impl Site {
 
     /// A site that takes up an invitation, and runs another program than this build's, if given.
     fn start(host: Host, token: Option<String>, program: Option<PathBuf>) -> Self {
+        Self::configured(host, token, program, "")
+    }
+
+    /// The same, with more keys of `[mesh]`.
+    fn configured(host: Host, token: Option<String>, program: Option<PathBuf>, keys: &str) -> Self {
         let node = TestNode::with(Setup {
-            config: format!("[mesh]\nlisten = \"{}:{PORT}\"\n", host.own_address()),
+            config: format!("[mesh]\nlisten = \"{}:{PORT}\"\n{keys}", host.own_address()),
             environment: token.map(|token| ("PORTOLAN__MESH__JOIN".to_owned(), token)).into_iter().collect(),
             space: Some(host.space().clone()),
             program,

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use super::{Access, DEVICE, Host, Link, MOST_HOSTS, Space};
+use super::{Access, DEVICE, Host, Link, MOST_HOSTS, ROUTER, Space};
 
 /// A NAT as they stand in shops and homes: who is behind it gets answers, and nobody else gets in.
 const NAT: &str = "table ip nat {
@@ -23,9 +23,6 @@ const NAT: &str = "table ip nat {
         ct state established,related accept
     }
 }";
-
-/// The router's address on every LAN.
-const ROUTER: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 1);
 
 /// See the module. Its hosts keep the router and the link alive.
 #[derive(Debug)]

@@ -6,6 +6,7 @@
 //! and nothing leads outside.
 
 mod cable;
+mod gateway;
 mod lan;
 mod lane;
 mod link;
@@ -23,6 +24,7 @@ use std::{
 };
 
 pub use cable::Cable;
+pub use gateway::Gateway;
 pub use lan::Lan;
 pub use lane::{Counts, Shape};
 pub use link::{Link, Way};
@@ -59,6 +61,9 @@ const MIDDLE: &str = "table ip middle {
         ip protocol tcp ip daddr @no_tcp drop
     }
 }";
+
+/// A NAT's address on its LAN.
+const ROUTER: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 1);
 
 /// Whether networks can be made here; when not, the calling story is reported as skipped and should return.
 #[must_use]
@@ -108,6 +113,13 @@ impl Network {
     /// A host that reaches others and that nobody reaches.
     pub fn host_behind_nat(&self, shape: Shape) -> Host {
         self.lan(shape).host()
+    }
+
+    /// A host behind a NAT that picks a new port for each destination, so that no hole can be punched.
+    pub fn host_behind_symmetric_nat(&self, shape: Shape) -> Host {
+        let host = self.host_behind_nat(shape);
+        host.nat().rules("insert rule ip nat out oifname \"wan\" masquerade fully-random");
+        host
     }
 
     /// An empty LAN behind a NAT, with one link for all its hosts.
@@ -247,6 +259,10 @@ impl Host {
     /// Where it sees itself: something else behind a NAT.
     pub fn own_address(&self) -> Ipv4Addr {
         self.own
+    }
+
+    fn nat(&self) -> &Space {
+        &self.access.as_ref().expect("a host behind a NAT").space
     }
 
     /// The line that leads to it.

@@ -29,6 +29,7 @@ fn sound() -> Facts {
         node: Ok(status),
         port: None,
         mesh: None,
+        reachability: None,
         ready: Some(Ok(())),
         now: NOW,
         open_files: Some(65_536),

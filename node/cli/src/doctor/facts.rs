@@ -10,7 +10,7 @@ use protocol::Timestamp;
 use protocol::seam::Space;
 use wire::identity::IdentitySourceResp;
 use wire::node::NodeStatus;
-use wire::sites::MeshOverview;
+use wire::sites::{MeshOverview, SiteReachability};
 
 use super::super::Session;
 use super::super::connection::Connection;
@@ -71,6 +71,8 @@ pub struct Facts {
     pub port: Option<Port>,
     /// The mesh as the node sees it; `None` when no node answers.
     pub mesh: Option<MeshOverview>,
+    /// The node's test of its reachability, or why there is none; `None` when no node answers.
+    pub reachability: Option<Result<SiteReachability, Failure>>,
     /// Why it is not ready, when it answers; `None` when it does not.
     pub ready: Option<Result<(), String>>,
     /// Wall-clock time.
@@ -110,6 +112,7 @@ pub(crate) fn gather(session: &Session<'_>) -> Facts {
     let answering = connection.as_ref().ok().filter(|_| node.is_ok());
     let falling_back = answering.map(super::fallback::look).unwrap_or_default();
     let failing_sources = answering.map(super::sources::look).unwrap_or_default();
+    let reachability = answering.map(super::reachability::look);
     let mesh = connection.and_then(|connection| overview(&connection)).ok().map(|mesh| mesh.typed);
     let mountinfo = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let file_system = &*session.host.file_system;
@@ -124,6 +127,7 @@ pub(crate) fn gather(session: &Session<'_>) -> Facts {
         port: node.is_err().then(|| port::look(&config.http.listen)),
         node,
         mesh,
+        reachability,
         ready,
         now: session.host.clock.now(),
         open_files: rustix::process::getrlimit(rustix::process::Resource::Nofile).current,

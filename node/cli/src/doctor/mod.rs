@@ -9,6 +9,7 @@ mod fallback;
 pub mod mounts;
 pub mod port;
 pub mod probe;
+mod reachability;
 mod record_limits;
 mod sources;
 

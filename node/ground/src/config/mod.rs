@@ -90,6 +90,8 @@ pub struct Mesh {
     /// multicast; `off` if `mesh.listen` is loopback.
     #[schemars(example = "192.168.7.20")]
     pub discover: Option<String>,
+    /// Ask the LAN's router by UPnP to forward the port of `mesh.listen`, and tell other sites the mapped address.
+    pub port_mapping: bool,
     /// An invitation to accept at the first start, with an empty data directory. Meant for containers; elsewhere, run
     /// `portolan mesh join`.
     #[schemars(example = "portolan-join-1.…")]

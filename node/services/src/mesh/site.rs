@@ -24,6 +24,7 @@ pub mod names;
 mod outlook;
 pub mod ping;
 pub mod positions;
+mod reachability;
 pub mod renewal;
 mod replacing;
 pub mod rooted;

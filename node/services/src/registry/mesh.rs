@@ -8,7 +8,7 @@ use protocol::record::governed::Entity;
 use protocol::record::{GrantAction, ScopeId};
 use serde_json::json;
 use wire::membership::{PendingJoins, RemovalPreview, RemovedSite, SecretsToRotate};
-use wire::sites::{MeshOverview, SitePing};
+use wire::sites::{MeshOverview, SitePing, SiteReachability};
 
 use super::Registry;
 use super::forwarded_changes::UndoProgress;
@@ -233,6 +233,14 @@ impl Registry {
     /// [`MeshError`].
     pub async fn ping_site(&self, _permit: &AdminPermit, site: &str) -> Result<SitePing, MeshError> {
         self.mesh.ping(site).await
+    }
+
+    /// Has neighbours dial this site back.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn reachability(&self, _permit: &AdminPermit) -> Result<SiteReachability, MeshError> {
+        self.mesh.reachability().await
     }
 
     /// A request for the machine that has the root key.

@@ -68,6 +68,10 @@ pub(super) async fn ping_site(ask: &Ask<'_>) -> Result<Response, Error> {
     Ask::json(&ask.call.registry().ping_site(ask.administrator()?, site).await?)
 }
 
+pub(super) async fn test_reachability(ask: &Ask<'_>) -> Result<Response, Error> {
+    Ask::json(&ask.call.registry().reachability(ask.administrator()?).await?)
+}
+
 pub(super) async fn get_mesh(ask: &Ask<'_>) -> Result<Response, Error> {
     Ask::json(&ask.call.registry().mesh(ask.administrator()?).await)
 }

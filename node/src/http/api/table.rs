@@ -14,7 +14,7 @@ use wire::membership::{
     PendingJoins, RemovalAnswer, RemoveSiteReq, RootActionReq, RootApplied, RootSignedReq, RootSigningRequest,
 };
 use wire::node::{AuditVerification, GcReport, NodeStatus, ScrubReport, SnapshotReport};
-use wire::sites::{MeshOverview, MigrationStatus, NamedSite, SiteLabels, SitePing};
+use wire::sites::{MeshOverview, MigrationStatus, NamedSite, SiteLabels, SitePing, SiteReachability};
 
 use super::audit::purge;
 use super::content::{artifacts, mirrored, repositories, search, tags};
@@ -412,6 +412,9 @@ const LISTED: &[Route] = routes! { |ask|
     "pingSite" => mesh::ping_site(ask).await,
         get("/mesh/ping", "mesh", Administrator, "The round-trip time and the path to a site.")
             .with(&[Param::needed("site", Names::Nothing)]).gives(of::<SitePing>);
+    "testReachability" => mesh::test_reachability(ask).await,
+        get("/mesh/reachability", "mesh", Administrator, "Has neighbours dial this site back, and shows its port mapping.")
+            .gives(of::<SiteReachability>);
     "askRoot" => mesh::ask_root(ask).await,
         post("/mesh/root/requests", "mesh", Administrator, "Creates a request to be signed on the machine that has the root key.")
             .takes(of::<RootActionReq>, NO_PROJECT).gives(of::<RootSigningRequest>);

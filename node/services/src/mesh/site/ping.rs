@@ -24,6 +24,7 @@ pub(super) const fn word(path: LinkTransport) -> &'static str {
     match path {
         LinkTransport::Quic => "quic",
         LinkTransport::Tcp => "tcp",
+        LinkTransport::Relay => "relay",
         LinkTransport::Memory => "memory",
     }
 }

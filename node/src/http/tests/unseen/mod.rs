@@ -55,6 +55,7 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "listPending",
     "showMigration",
     "pingSite",
+    "testReachability",
     "searchLdapGroup",
     "searchLdapUser",
     "getOpenapi",

@@ -46,7 +46,7 @@ export default {
   searchLinks: 'Search links',
   between: 'Between',
   path: 'Path',
-  paths: { quic: 'QUIC', tcp: 'TCP' },
+  paths: { quic: 'QUIC', tcp: 'TCP', relay: 'Relay' },
   roundTrip: 'Round trip',
   loss: 'Loss',
   lost: (share: string) => `${share} lost`,

@@ -31,6 +31,9 @@ const SAME_AGE: Duration = Duration::from_secs(10);
 struct ReportedLink {
     peer: NodeKey,
     is_tcp: bool,
+    /// Known of this site's own links only: the format of 0.3.0 has no room for it, and reports such a link as TCP.
+    #[serde(skip)]
+    is_relayed: bool,
     round_trip_micros: Option<u32>,
     loss_per_million: Option<u32>,
     sent_per_second: u64,
@@ -42,7 +45,8 @@ impl ReportedLink {
     fn of(figures: &LinkFigures) -> Self {
         Self {
             peer: figures.peer,
-            is_tcp: figures.path == LinkTransport::Tcp,
+            is_tcp: matches!(figures.path, LinkTransport::Tcp | LinkTransport::Relay),
+            is_relayed: figures.path == LinkTransport::Relay,
             round_trip_micros: figures.round_trip.map(|time| time.as_micros().try_into().unwrap_or(u32::MAX)),
             loss_per_million: figures.loss.map(|loss| (loss * f64::from(MILLION)) as u32),
             sent_per_second: figures.sent_per_second.min(MAX_RATE),
@@ -60,7 +64,11 @@ impl ReportedLink {
         MeshLink {
             from: from.into(),
             to: to.into(),
-            path: if self.is_tcp { LinkPath::Tcp } else { LinkPath::Quic },
+            path: match (self.is_relayed, self.is_tcp) {
+                (true, _) => LinkPath::Relay,
+                (false, true) => LinkPath::Tcp,
+                (false, false) => LinkPath::Quic,
+            },
             round_trip_micros: self.round_trip_micros.map(u64::from),
             loss: self.loss_per_million.map(|loss| f64::from(loss) / f64::from(MILLION)),
             sent_per_second: self.sent_per_second,
@@ -140,6 +148,7 @@ mod tests {
         ReportedLink {
             peer: key(peer),
             is_tcp: false,
+            is_relayed: false,
             round_trip_micros: Some(u32::MAX),
             loss_per_million: Some(MILLION),
             sent_per_second: MAX_RATE,
