@@ -413,7 +413,8 @@ impl Serving {
         };
         self.terms.note(end);
         tokio::select! {
-            () = async { while connection.accept().await.is_some() {} } => {}
+            // A connection that can't write returns its error at each call.
+            () = async { while let Some(Ok(_)) = connection.accept().await {} } => {}
             () = self.terms.clock.sleep(LINGER), if matches!(end, LinkEnd::Ours(_)) => {}
             () = std::future::ready(()), if !matches!(end, LinkEnd::Ours(_)) => {}
         }

@@ -351,6 +351,16 @@ async fn a_direct_link_replaces_a_circuit_and_its_users_go_on() {
 }
 
 #[tokio::test]
+async fn a_link_is_closed_while_its_circuit_breaks() {
+    let sites = star(3, Site::quic).await;
+    let link = sites[1].relayed(2).await.unwrap();
+    echo(&link, 1).await;
+    sites[2].hub().await.close(CloseCode::DONE);
+    sites[2].network.drop_peer(&key(1));
+    assert_eq!(soon(link.closed()).await, LinkEnd::Lost);
+}
+
+#[tokio::test]
 async fn several_sites_get_circuits_to_one_at_the_same_time() {
     let sites = star(6, Site::quic).await;
     for link in futures::future::join_all(sites[2..].iter().map(|site| site.relayed(1))).await {
