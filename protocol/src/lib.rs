@@ -38,6 +38,7 @@ pub mod signed;
 pub mod site;
 pub mod slice;
 pub mod time;
+pub mod transfer;
 pub mod tree;
 pub mod trust;
 pub mod view;

@@ -117,6 +117,17 @@ pub enum BadPiece {
     Surplus,
 }
 
+/// A verified inner node of a tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TreeNode {
+    /// Its offset in the outboard.
+    pub at: u64,
+    /// The chaining values of its children.
+    pub value: [u8; NODE],
+    /// The first group behind those that it covers.
+    end: u64,
+}
+
 /// A slice on its way in.
 #[derive(Clone, Debug)]
 pub struct SliceVerifier {
@@ -125,6 +136,7 @@ pub struct SliceVerifier {
     /// What is to come, the next on top, with the value that proves it; `None`: it is the root's.
     stack: Vec<(Span, Option<[u8; 32]>)>,
     root: ContentRoot,
+    path: Vec<TreeNode>,
 }
 
 impl SliceVerifier {
@@ -137,7 +149,14 @@ impl SliceVerifier {
         }
         let (range, whole) = (groups_of(size, bytes), Span::whole(size));
         let stack = if whole.overlaps(&range) { vec![(whole, None)] } else { Vec::new() };
-        Some(Self { size, range, stack, root })
+        Some(Self { size, range, stack, root, path: Vec::new() })
+    }
+
+    /// The nodes from the root down to the last group taken. With the outboard of the bytes before that group, they
+    /// prove every group up to it, so a blob can be served while it arrives.
+    #[must_use]
+    pub fn path(&self) -> &[TreeNode] {
+        &self.path
     }
 
     /// Bytes of the next piece: of the nodes that lead to the next group, and of the group; `None` at the end.
@@ -166,6 +185,7 @@ impl SliceVerifier {
         let mut rest = piece;
         while let Some((span, proof)) = self.stack.pop() {
             let at = span.start * GROUP as u64;
+            while self.path.pop_if(|node| node.end <= span.start).is_some() {}
             if span.groups == 1 {
                 return if self.vouches_for_group(rest, at, proof) {
                     Ok((at, nodes))
@@ -177,6 +197,10 @@ impl SliceVerifier {
             if !self.vouches_for_node(&left, &right, proof) {
                 return Err(BadPiece::Bytes(at));
             }
+            let mut value = [0; NODE];
+            value[..32].copy_from_slice(&left);
+            value[32..].copy_from_slice(&right);
+            self.path.push(TreeNode { at: span.node(), value, end: span.start + span.groups });
             let halves = span.halves();
             let range = &self.range;
             let below = [(halves.1, Some(right)), (halves.0, Some(left))];
@@ -274,6 +298,24 @@ mod tests {
             let mut encoded = Vec::new();
             encode_ranges(&bytes, &theirs, &chunks, &mut encoded).unwrap();
             assert_eq!(pieces(&bytes, &tree(&bytes).1, &range).concat(), encoded, "{len} {range:?}");
+        }
+    }
+
+    #[test]
+    fn the_path_and_the_outboard_of_a_prefix_prove_all_of_it() {
+        let bytes = content(11 * GROUP + 9);
+        let ((root, outboard), size) = (tree(&bytes), bytes.len() as u64);
+        let mut slice = SliceVerifier::new(root, size, &(0..size)).unwrap();
+        let (mut hasher, mut written) = (TreeHasher::new(), Vec::new());
+        for piece in pieces(&bytes, &outboard, &(0..size)) {
+            let (at, begin) = slice.take(&piece).unwrap();
+            hasher.update(&piece[begin..], &mut written);
+            for step in SliceSteps::new(size, &(0..at + 1)) {
+                let SliceStep::Node(node) = step else { continue };
+                let (place, known) =
+                    (node as usize..node as usize + NODE, slice.path().iter().find(|it| it.at == node));
+                assert_eq!(known.map_or_else(|| &written[place.clone()], |it| &it.value), &outboard[place.clone()]);
+            }
         }
     }
 

@@ -20,6 +20,7 @@ pub mod rng;
 pub mod scenario;
 #[cfg(test)]
 mod stories;
+pub mod swarm;
 pub mod workload;
 pub mod world;
 

@@ -14,6 +14,7 @@ use simulations::mishaps::{MishapCounts, MishapRun};
 use simulations::placement::{Estate, EstateSize};
 use simulations::report::{Report, Verdict};
 use simulations::scenario::Scenario;
+use simulations::swarm::Swarm;
 use simulations::world::World;
 
 /// Breaks a seeded world and looks whether what must hold still holds.
@@ -62,6 +63,12 @@ enum Command {
     },
     /// Place 10,000 images at 1,000 sites by 100 policies, with churn, and print what was counted.
     Placement {
+        /// The seed.
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+    },
+    /// Send 1 GiB to 1,000 sites on mixed links while a tenth of them die, and print the times.
+    Swarm {
         /// The seed.
         #[arg(long, default_value_t = 1)]
         seed: u64,
@@ -156,6 +163,15 @@ fn perform(command: Command, out: &mut impl Write) -> Result<bool, Box<dyn Error
             let churn = estate.churn(40, EstateSize::FULL.sites);
             writeln!(out, "{churn}")?;
             Ok(churn.is_good())
+        }
+        Command::Swarm { seed } => {
+            let mut good = true;
+            for (name, swarm) in [("mixed links", Swarm::fleet()), ("shops only", Swarm::fleet_of_shops())] {
+                let report = swarm.run(seed);
+                writeln!(out, "{name}: {report}")?;
+                good &= report.last <= 1.5;
+            }
+            Ok(good)
         }
         Command::Replay { seed, scenario } => {
             let (report, log) = run(&scenario, seed)?;

@@ -1,0 +1,410 @@
+//! The sender's side of a transfer: how many receivers of one blob it serves, and to whom it refers the others.
+//!
+//! A sender serves everybody at first, which shows the capacity of its upload. It then keeps only as many receivers of
+//! each blob as fill that capacity. The others are referred to receivers that feed nobody yet, so equal links form a
+//! chain and a wide upload forms many. A receiver that gets less than a slot would give is told of further sources, or
+//! takes the slot of one with a much thinner upload. So wide uploads move to the front.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{ReceiverState, Referral, SMALL_BLOB};
+use crate::Digest;
+use crate::draw::SeededRandom;
+use crate::identity::NodeKey;
+
+/// Most slots of one blob, and the factor by which their number changes at most in one step.
+const MAX_SLOTS: usize = 64;
+const MAX_STEP: usize = 8;
+
+/// Most blobs and receivers that are tracked. Requests beyond that are served.
+const MAX_BLOBS: usize = 256;
+const MAX_RECEIVERS: usize = 16 * 1024;
+
+/// The shortest period over which the upload is measured. It is at least four round trips.
+const PERIOD: Duration = Duration::from_millis(400);
+
+/// The share of the capacity from which the upload counts as full, and the same while referred receivers are slow.
+const FULL: f64 = 0.8;
+const BRIMFUL: f64 = 0.97;
+
+/// Full periods after which fewer slots are tried.
+const SHRINK_AFTER: u32 = 16;
+
+/// The age at which the capacity is measured again.
+const CAPACITY_LASTS: Duration = Duration::from_secs(600);
+
+/// The silence after which a receiver loses its slot, is not given new followers, and is forgotten.
+const SLOT_LASTS: Duration = Duration::from_secs(3);
+const RECENT: Duration = Duration::from_secs(12);
+const FORGOTTEN: Duration = Duration::from_secs(120);
+
+/// Bounds of the time until a referred receiver asks again. It grows with the time since its last slot.
+const FIRST_RETRY: Duration = Duration::from_millis(500);
+const LONGEST_RETRY: Duration = Duration::from_secs(5);
+
+/// The bytes by which one site is well ahead of another.
+const LAG: u64 = 2 << 20;
+
+/// Polls after which a receiver counts as slow, and periods after which a backlog shows the capacity.
+const SLOW_POLLS: u32 = 2;
+const BACKLOG_PERIODS: u32 = 3;
+
+/// Sites that are drawn in the search for a further source.
+const DRAWS: usize = 8;
+
+/// A request for a range, as far as it bears on slots.
+#[derive(Clone, Copy, Debug)]
+pub struct SlotRequest {
+    /// The site that asks.
+    pub peer: NodeKey,
+    /// The blob.
+    pub blob: Digest,
+    /// Its size.
+    pub size: u64,
+    /// The state of the site's transfer.
+    pub state: ReceiverState,
+    /// The length of the range; 0 for a poll, which takes no slot.
+    pub length: u64,
+    /// Whether the range reaches the end of the blob.
+    pub is_last: bool,
+    /// The site's [`UploadSlots::upload`]; 0 if it serves nothing on.
+    pub upload: u64,
+    /// The bytes that this site has; `u64::MAX` for the whole blob.
+    pub available: u64,
+    /// The round trip to the site.
+    pub round_trip: Duration,
+}
+
+#[derive(Debug, Default)]
+struct Receiver {
+    progress: u64,
+    seen: Duration,
+    /// The time of its first request, or of the last one that was served.
+    served: Duration,
+    upload: u64,
+    /// The site that it follows, by its own word or by the last referral.
+    parent: Option<NodeKey>,
+    /// Its distance from this sender, roughly; 0 if its bytes do not come through this sender.
+    depth: u32,
+    /// The time until which it gets no followers, because it has failed one.
+    shunned_until: Duration,
+    /// Consecutive polls at which it was slower than a slot.
+    slow_polls: u32,
+}
+
+/// The receivers of one blob.
+#[derive(Debug, Default)]
+struct Swarm {
+    receivers: BTreeMap<NodeKey, Receiver>,
+    /// The receivers with a slot: the time of the last request, and whether it insisted.
+    slots: BTreeMap<NodeKey, (Duration, bool)>,
+    /// The keys of `receivers`, to draw from.
+    keys: Vec<NodeKey>,
+}
+
+impl Swarm {
+    fn descends_from(&self, site: NodeKey, ancestor: NodeKey) -> bool {
+        let line = std::iter::successors(Some(site), |site| self.receivers.get(site)?.parent);
+        line.take(self.receivers.len() + 1).any(|site| site == ancestor)
+    }
+
+    /// The receiver with the fewest followers, and nearest to this sender, among those that are about as far as `peer`.
+    fn parent_for(&self, peer: NodeKey, progress: u64, now: Duration) -> Option<(NodeKey, u32)> {
+        let recent = || self.receivers.iter().filter(|(_, it)| now < it.seen + RECENT && now >= it.shunned_until);
+        let mut followers = BTreeMap::<NodeKey, usize>::new();
+        recent().filter_map(|(_, it)| it.parent).for_each(|parent| *followers.entry(parent).or_default() += 1);
+        let is_fit = |it: &Receiver| it.upload > 0 && it.depth > 0 && it.progress + 2 * LAG >= progress;
+        let fit = recent().filter(|(_, it)| is_fit(it));
+        let mut fit: Vec<_> = fit.map(|(site, it)| (followers.get(site).copied(), it.depth, *site)).collect();
+        fit.sort_unstable();
+        fit.into_iter().find(|(.., site)| !self.descends_from(*site, peer)).map(|(_, depth, site)| (site, depth))
+    }
+
+    /// Refers a receiver to its parent, or to a new one; `None` if no site is fit for that.
+    fn refer(
+        &self,
+        peer: NodeKey,
+        receiver: &mut Receiver,
+        now: Duration,
+        random: &mut SeededRandom,
+    ) -> Option<Referral> {
+        let kept = receiver.parent.filter(|site| !self.descends_from(*site, peer));
+        let known = kept.and_then(|site| self.receivers.get(&site));
+        // A stall slows all receivers behind it. Only the first needs another source.
+        let polls = if known.is_some_and(|parent| parent.slow_polls > 0) { 3 * SLOW_POLLS } else { SLOW_POLLS };
+        let is_lagging = receiver.slow_polls > 0 && receiver.slow_polls.is_multiple_of(polls);
+        let ahead = is_lagging.then(|| self.draw_ahead(receiver.progress, random)).flatten();
+        let kept = kept.map(|site| (site, known.map(|parent| parent.depth)));
+        let (site, depth) =
+            kept.or_else(|| self.parent_for(peer, receiver.progress, now).map(|(site, depth)| (site, Some(depth))))?;
+        (receiver.parent, receiver.depth) = (Some(site), depth.map_or(0, |depth| depth.saturating_add(1)));
+        let retry = (now.saturating_sub(receiver.served) / 4).clamp(FIRST_RETRY, LONGEST_RETRY);
+        Some(Referral { parent: site, ahead, retry })
+    }
+
+    /// Whether a slow receiver may have the slot of one whose upload is less than half of its own. `takes` frees it.
+    fn displace(&mut self, receiver: &Receiver, takes: bool) -> bool {
+        let holders = self.slots.keys().filter_map(|site| Some((self.receivers.get(site)?.upload, *site)));
+        let thinnest =
+            holders.min().filter(|(upload, _)| receiver.slow_polls >= SLOW_POLLS && *upload < receiver.upload / 2);
+        if let Some((_, site)) = thinnest.filter(|_| takes) {
+            self.slots.remove(&site);
+        }
+        thinnest.is_some()
+    }
+
+    /// A random receiver that is well ahead of `progress`.
+    fn draw_ahead(&self, progress: u64, random: &mut SeededRandom) -> Option<NodeKey> {
+        let is_ahead =
+            |site: &NodeKey| self.receivers.get(site).is_some_and(|it| it.upload > 0 && it.progress > progress + LAG);
+        std::iter::repeat_with(|| random.one(&self.keys).copied()).take(DRAWS).flatten().find(is_ahead)
+    }
+}
+
+/// One measurement of the upload.
+#[derive(Debug, Default)]
+struct Period {
+    start: Duration,
+    sent_before: u64,
+    longest_round_trip: Duration,
+    /// The most slots that one blob had in use.
+    most_slots: usize,
+    has_referred: bool,
+    /// Whether a receiver was served that is well behind this site.
+    has_backlog: bool,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct UploadSlots {
+    swarms: BTreeMap<Digest, Swarm>,
+    receivers: usize,
+    /// Slots of each blob; `None` while the capacity is measured.
+    limit: Option<usize>,
+    /// The highest rate of the upload in bytes per second, and the time of its first measurement.
+    capacity: f64,
+    measured: Duration,
+    period: Period,
+    /// Consecutive periods in which the upload was full, and in which it was not although receivers were referred.
+    full_periods: u32,
+    idle_periods: u32,
+    /// Whether each reduction of the slots since the measurement has left the upload full.
+    is_descending: bool,
+    /// The rate before slots were last added.
+    rate_before: f64,
+    /// The last time that a slow receiver was referred.
+    slow_referred: Option<Duration>,
+    /// Consecutive periods with a backlog.
+    backlog_periods: u32,
+    swept: Duration,
+    random: SeededRandom,
+}
+
+impl UploadSlots {
+    /// A sender that has served nothing.
+    #[must_use]
+    pub fn new(seed: [u8; 32]) -> Self {
+        Self {
+            swarms: BTreeMap::new(),
+            receivers: 0,
+            limit: None,
+            capacity: 0.0,
+            measured: Duration::ZERO,
+            period: Period::default(),
+            full_periods: 0,
+            idle_periods: 0,
+            is_descending: false,
+            rate_before: 0.0,
+            slow_referred: None,
+            backlog_periods: 0,
+            swept: Duration::ZERO,
+            random: SeededRandom::new(seed),
+        }
+    }
+
+    /// The rate at which this site can serve others, in bytes per second; `u64::MAX` until receivers have had to wait
+    /// for it.
+    #[must_use]
+    pub fn upload(&self) -> u64 {
+        if self.backlog_periods >= BACKLOG_PERIODS { (self.capacity as u64).max(1) } else { u64::MAX }
+    }
+
+    /// Decides on a request; `None`: it is served. `sent` gives the bytes that this site has delivered to all receivers
+    /// so far, and is called at most once.
+    pub fn admit(&mut self, request: &SlotRequest, now: Duration, sent: impl FnOnce() -> u64) -> Option<Referral> {
+        self.sweep(now);
+        let SlotRequest { peer, blob, upload, state: ReceiverState { progress, parent, lost_parent, insists }, .. } =
+            *request;
+        let is_tracked = self.swarms.get(&blob).is_some_and(|swarm| swarm.receivers.contains_key(&peer));
+        let has_room =
+            self.receivers < MAX_RECEIVERS && (self.swarms.len() < MAX_BLOBS || self.swarms.contains_key(&blob));
+        if request.size <= SMALL_BLOB || !(is_tracked || has_room) {
+            return None;
+        }
+        self.measure(now, sent);
+        // Only a backlog shows the capacity: without one, a receiver is as fast as the blob arrives here.
+        let has_backlog = request.available > progress + LAG;
+        let limit = self.limit.unwrap_or(if has_backlog { MAX_SLOTS } else { 1 });
+        let swarm = self.swarms.entry(blob).or_default();
+        let mut receiver = swarm.receivers.remove(&peer).unwrap_or_else(|| {
+            swarm.keys.push(peer);
+            self.receivers += 1;
+            Receiver { progress, seen: now, served: now, ..Receiver::default() }
+        });
+        let elapsed = now.saturating_sub(receiver.seen);
+        if receiver.parent.is_some() && elapsed >= FIRST_RETRY {
+            let expected = self.capacity / limit as f64 * elapsed.as_secs_f64();
+            let is_slow = (progress.saturating_sub(receiver.progress) as f64) < FULL * expected;
+            receiver.slow_polls = if is_slow { receiver.slow_polls + 1 } else { 0 };
+        }
+        // A request that was sent before the last referral arrived does not undo that.
+        receiver.parent = parent.or(receiver.parent.filter(|site| elapsed < FIRST_RETRY && lost_parent != Some(*site)));
+        (receiver.progress, receiver.seen, receiver.upload) = (progress, now, upload);
+        if let Some(lost) = lost_parent.and_then(|site| swarm.receivers.get_mut(&site)) {
+            lost.shunned_until = now + FORGOTTEN / 2;
+        }
+        swarm.slots.retain(|site, (last, _)| now < *last + SLOT_LASTS && lost_parent != Some(*site));
+        let has_slot = swarm.slots.remove(&peer).is_some_and(|(_, insisted)| !insisted);
+        // Those who insist come on top, and push nobody out.
+        let taken = swarm.slots.values().filter(|(_, insisted)| !(has_slot && *insisted)).count();
+        let is_full = taken >= limit && !insists && !request.is_last;
+        let is_full = is_full && (has_slot || !swarm.displace(&receiver, request.length > 0));
+        let referral = is_full.then(|| swarm.refer(peer, &mut receiver, now, &mut self.random)).flatten();
+        if referral.is_none() && request.length > 0 {
+            (receiver.parent, receiver.depth, receiver.served, receiver.slow_polls) = (None, 1, now, 0);
+            swarm.slots.extend((!request.is_last).then_some((peer, (now, insists && taken >= limit))));
+            self.period.longest_round_trip = self.period.longest_round_trip.max(request.round_trip);
+            self.period.has_backlog |= has_backlog;
+        }
+        self.period.has_referred |= referral.is_some();
+        if referral.is_some() && receiver.slow_polls >= SLOW_POLLS {
+            self.slow_referred = Some(now);
+        }
+        self.period.most_slots = self.period.most_slots.max(swarm.slots.len());
+        swarm.receivers.insert(peer, receiver);
+        referral
+    }
+
+    fn sweep(&mut self, now: Duration) {
+        if now < self.swept + RECENT {
+            return;
+        }
+        self.swept = now;
+        self.swarms.retain(|_, swarm| {
+            swarm.receivers.retain(|_, receiver| now < receiver.seen + FORGOTTEN);
+            swarm.keys.retain(|site| swarm.receivers.contains_key(site));
+            !swarm.receivers.is_empty()
+        });
+        self.receivers = self.swarms.values().map(|swarm| swarm.receivers.len()).sum();
+        if self.swarms.is_empty() || now > self.measured + CAPACITY_LASTS {
+            (self.limit, self.capacity, self.measured, self.backlog_periods) = (None, 0.0, now, 0);
+        }
+    }
+
+    /// Ends the period if it is over, and adapts the number of slots to its rate.
+    fn measure(&mut self, now: Duration, sent: impl FnOnce() -> u64) {
+        let (length, elapsed) = (PERIOD.max(4 * self.period.longest_round_trip), now.saturating_sub(self.period.start));
+        if elapsed < length {
+            return;
+        }
+        let sent = sent();
+        let ended = std::mem::replace(&mut self.period, Period { start: now, sent_before: sent, ..Period::default() });
+        if elapsed > length + SLOT_LASTS {
+            return;
+        }
+        let rate = sent.saturating_sub(ended.sent_before) as f64 / elapsed.as_secs_f64();
+        let has_levelled = rate * FULL < self.capacity;
+        self.capacity = self.capacity.max(rate);
+        if self.backlog_periods < BACKLOG_PERIODS {
+            self.backlog_periods = if ended.has_backlog { self.backlog_periods + 1 } else { 0 };
+        }
+        let full = if self.slow_referred.is_some_and(|at| now < at + LONGEST_RETRY) { BRIMFUL } else { FULL };
+        match self.limit {
+            None if has_levelled && ended.most_slots > 1 => {
+                (self.limit, self.is_descending) = (Some(ended.most_slots.div_ceil(MAX_STEP)), true);
+                (self.full_periods, self.idle_periods) = (0, 0);
+            }
+            Some(limit) if rate >= full * self.capacity => {
+                (self.full_periods, self.idle_periods, self.rate_before) = (self.full_periods + 1, 0, 0.0);
+                if self.full_periods >= if self.is_descending { 3 } else { SHRINK_AFTER } && ended.most_slots >= limit {
+                    let fewer = if self.is_descending { limit / 2 } else { limit - limit.div_ceil(MAX_STEP) };
+                    (self.limit, self.full_periods) = (Some(fewer.max(1)), 0);
+                }
+            }
+            // One such period may be a receiver that is still speeding up.
+            Some(limit) if ended.has_referred && ended.most_slots >= limit => {
+                (self.full_periods, self.idle_periods) = (0, self.idle_periods + 1);
+                if self.idle_periods >= 2 && rate < self.rate_before * (1.0 + 0.3 / limit as f64) {
+                    // More slots brought nothing, so the capacity was overrated or has shrunk.
+                    (self.capacity, self.is_descending) = (rate.max(self.rate_before), true);
+                    self.rate_before = 0.0;
+                } else if self.idle_periods >= 2 {
+                    let enough = (limit as f64 * self.capacity / rate.max(1.0)).round() as usize;
+                    self.limit = Some(enough.clamp(limit + 1, limit * MAX_STEP).min(MAX_SLOTS));
+                    (self.idle_periods, self.is_descending, self.rate_before) = (0, false, rate);
+                }
+            }
+            None | Some(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Lets eight receivers ask for ten seconds, and returns the parent of each. `rate` is the sender's rate with so
+    /// many receivers served.
+    fn parents(rate: impl Fn(u64) -> u64, upload: u64) -> BTreeMap<NodeKey, Option<NodeKey>> {
+        let (mut slots, mut sent, blob) = (UploadSlots::new([0; 32]), 0, Digest::sha256(b"layer"));
+        let mut parents = BTreeMap::<NodeKey, Option<NodeKey>>::new();
+        for step in 0..100 {
+            let mut served = 0;
+            for peer in (0..8).map(|number| NodeKey([number; 32])) {
+                let (size, round_trip) = (1 << 30, Duration::from_millis(20));
+                let parent = parents.get(&peer).copied().flatten();
+                let state = ReceiverState { progress: step * 100_000, parent, ..ReceiverState::default() };
+                let request = SlotRequest {
+                    peer,
+                    blob,
+                    size,
+                    state,
+                    length: 1,
+                    is_last: false,
+                    upload,
+                    available: u64::MAX,
+                    round_trip,
+                };
+                match slots.admit(&request, Duration::from_millis(100 * step), || sent) {
+                    None => {
+                        served += 1;
+                        parents.insert(peer, None);
+                    }
+                    Some(referral) => parents.extend([(peer, Some(referral.parent))]),
+                }
+            }
+            sent += rate(served) / 10;
+        }
+        parents
+    }
+
+    #[test]
+    fn a_full_upload_feeds_one_chain() {
+        let mut parents: Vec<_> = parents(|_| 1_000_000, u64::MAX).into_values().collect();
+        parents.sort_unstable();
+        parents.dedup();
+        assert_eq!(parents.len(), 8, "one receiver has no parent, and no two have the same");
+    }
+
+    #[test]
+    fn a_wide_upload_keeps_serving_nearly_all() {
+        let parents = parents(|served| served * 1_000_000, u64::MAX);
+        assert!(parents.values().flatten().count() <= 1, "{parents:?}");
+    }
+
+    #[test]
+    fn nobody_is_referred_to_a_site_that_does_not_forward() {
+        assert_eq!(parents(|_| 1_000_000, 0).values().flatten().count(), 0);
+    }
+}
