@@ -30,4 +30,5 @@ pub mod renew;
 mod stage;
 mod tasks;
 
+pub use endpoint::socket::tcp_controller;
 pub use pace::RateLimit;

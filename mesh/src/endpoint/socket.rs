@@ -9,9 +9,18 @@ use tokio::net::{TcpListener, TcpStream};
 /// Connections that wait for the accept loop.
 const BACKLOG: i32 = 256;
 
+/// Bytes of datagrams that may wait while the node is busy.
+const UDP_BUFFER: usize = 2 << 20;
+
+/// Bytes that wait unsent in a TCP socket. Those of a pull queue behind them.
+const UNSENT: u32 = 256 * 1024;
+
 /// A UDP socket there. On every address of IPv6 (`[::]`) IPv4 comes by it as well, whatever the system's default is.
 pub(super) fn udp(address: SocketAddr) -> io::Result<UdpSocket> {
-    Ok(bound(address, Type::DGRAM, Protocol::UDP)?.into())
+    let socket = bound(address, Type::DGRAM, Protocol::UDP)?;
+    // The kernel grants as much as `net.core.rmem_max` allows.
+    let _ = socket.set_recv_buffer_size(UDP_BUFFER);
+    Ok(socket.into())
 }
 
 /// The same for TCP.
@@ -45,7 +54,20 @@ pub(super) fn tune(stream: &TcpStream) -> io::Result<()> {
     // A kernel without it, or one that keeps it for root, goes on with what it has.
     #[cfg(target_os = "linux")]
     let _ = SockRef::from(stream).set_tcp_congestion(b"bbr");
+    #[cfg(target_os = "linux")]
+    let _ = SockRef::from(stream).set_tcp_notsent_lowat(UNSENT);
     Ok(())
+}
+
+/// The congestion control that links over TCP get from this kernel: `bbr`, unless it refuses that. `None`: unknown.
+#[must_use]
+pub fn tcp_controller() -> Option<String> {
+    #[cfg(target_os = "linux")]
+    if let Ok(socket) = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP)) {
+        let _ = socket.set_tcp_congestion(b"bbr");
+        return Some(String::from_utf8_lossy(&socket.tcp_congestion().ok()?).trim_end_matches('\0').to_owned());
+    }
+    None
 }
 
 /// From which address of this machine a datagram to that one would leave; `None`: from none. Sends nothing.

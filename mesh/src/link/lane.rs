@@ -81,7 +81,7 @@ pub struct LinkLimits {
 impl Default for LinkLimits {
     fn default() -> Self {
         Self {
-            streams: 64,
+            streams: 256,
             stream_window: 4 << 20,
             window: 16 << 20,
             stream_pace: RateLimit { per_second: 1_000, burst: 1_000 },
@@ -104,6 +104,13 @@ impl LinkLimits {
 
     /// Bytes under way from a peer that may only renew.
     pub const RENEWING_WINDOW: u32 = 1 << 20;
+
+    /// The limits of a blob link that this side dialled. Only answers to its own requests arrive there, and a fast
+    /// satellite link with losses needs four times its round trip in flight.
+    #[must_use]
+    pub const fn for_downloads(self) -> Self {
+        Self { window: self.window.saturating_mul(3), ..self }
+    }
 
     /// What is left of them for a peer that may only renew.
     #[must_use]

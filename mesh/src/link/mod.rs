@@ -5,6 +5,7 @@
 //! so is the pace of streams and frames. A link owns its connection: when its last clone is dropped it closes, and its
 //! streams with it.
 
+mod congestion;
 mod driver;
 mod end;
 pub mod frame;
@@ -19,6 +20,7 @@ mod tests;
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -27,6 +29,7 @@ use protocol::identity::NodeKey;
 use protocol::seam::Clock;
 use tokio::sync::{Mutex, mpsc};
 
+pub use congestion::QUIC_CONTROLLER;
 pub(crate) use driver::LinkContext;
 use driver::{Source, Terms};
 pub use end::{CloseCode, LinkEnd, StreamError};
@@ -67,6 +70,7 @@ struct Shared {
     terms: Terms,
     carrier: Carrier,
     arrived: Mutex<mpsc::Receiver<Exchange>>,
+    version: AtomicU16,
 }
 
 /// What is fixed for the life of a link.
@@ -89,7 +93,7 @@ impl Link {
     fn new(facts: Facts, terms: Terms, carrier: Carrier, source: Source) -> Self {
         let (arrived, queue) = mpsc::channel(terms.limits.streams.max(1) as usize);
         terms.tasks.spawn("streams of a link", terms.clone().drive(facts.dialled, source, arrived));
-        Self(Arc::new(Shared { facts, terms, carrier, arrived: Mutex::new(queue) }))
+        Self(Arc::new(Shared { facts, terms, carrier, arrived: Mutex::new(queue), version: AtomicU16::new(1) }))
     }
 
     /// Who is at the other end: TLS has proven it.
@@ -122,14 +126,51 @@ impl Link {
         self.0.facts.dialled
     }
 
+    /// The protocol version that the hello agreed on.
+    #[must_use]
+    pub fn version(&self) -> u16 {
+        self.0.version.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_version(&self, version: u16) {
+        self.0.version.store(version, Ordering::Relaxed);
+    }
+
+    const fn quic(carrier: &Carrier) -> Option<&quic::Carrier> {
+        if let Carrier::Quic(carrier) = carrier { Some(carrier) } else { None }
+    }
+
+    fn carried(&self) -> (Option<Duration>, meter::Totals) {
+        Self::quic(&self.0.carrier).map_or_else(|| self.0.terms.meter.counted(), quic::Carrier::carried)
+    }
+
     /// Takes a reading of its meter.
     pub(crate) fn measure(&self, now: Duration) -> LinkFigures {
-        let meter = &self.0.terms.meter;
-        let carried = match &self.0.carrier {
-            Carrier::Quic(carrier) => carrier.carried(),
-            Carrier::Tcp(_) | Carrier::Memory(_) => meter.counted(),
-        };
-        meter.read((self.peer(), self.path()), carried, now)
+        self.0.terms.meter.read((self.peer(), self.path()), self.carried(), now)
+    }
+
+    /// The round trip; zero while it is unknown.
+    #[must_use]
+    pub fn round_trip(&self) -> Duration {
+        self.carried().0.unwrap_or_default()
+    }
+
+    /// The bytes that came from the peer.
+    #[must_use]
+    pub fn received(&self) -> u64 {
+        self.carried().1.received
+    }
+
+    /// The bytes that the peer has acknowledged. Over TCP, those that the connection has taken.
+    pub(crate) fn delivered(&self) -> u64 {
+        Self::quic(&self.0.carrier).map_or_else(|| self.carried().1.sent, quic::Carrier::delivered)
+    }
+
+    /// Prepares for sending blobs: sizes the send buffer to the path, and says whether a client waits.
+    pub(crate) fn prepare_bulk(&self, is_urgent: bool) {
+        if let Some(carrier) = Self::quic(&self.0.carrier) {
+            carrier.prepare_bulk(is_urgent, &self.0.terms.limits);
+        }
     }
 
     /// When the peer last gave a sign of life, to the second.
@@ -258,6 +299,11 @@ pub(crate) fn plain(address: SocketAddr) -> SocketAddr {
 }
 
 impl WeakLink {
+    /// Whether it refers to this link.
+    pub(crate) fn is(&self, link: &Link) -> bool {
+        std::ptr::eq(self.0.as_ptr(), Arc::as_ptr(&link.0))
+    }
+
     /// The link, while it is open.
     pub(crate) fn open_link(&self) -> Option<Link> {
         self.0.upgrade().filter(|shared| shared.terms.end().is_none()).map(Link)

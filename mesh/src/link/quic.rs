@@ -1,6 +1,7 @@
 //! A link over QUIC: one bidirectional stream for each exchange. The connection is owned by the link.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quinn::crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig};
@@ -10,6 +11,7 @@ use quinn::{
 };
 use rustls_pki_types::CertificateDer;
 
+use super::congestion::{self, DelayWindow};
 use super::meter::Totals;
 use super::stream::{FromPeer, ToPeer};
 use super::{
@@ -30,7 +32,7 @@ pub const WAITING_BYTES: (u64, u64) = (16 * 1024, 2 << 20);
 /// How long an address that proved itself may use the proof.
 pub const RETRY_TIME: Duration = Duration::from_secs(10);
 
-pub(super) struct Carrier(Connection);
+pub(super) struct Carrier(Connection, Arc<congestion::Shared>);
 
 impl Carrier {
     pub(super) async fn open(&self) -> Result<(ToPeer, FromPeer), StreamError> {
@@ -43,6 +45,16 @@ impl Carrier {
         let stats = self.0.stats();
         let (packets, lost) = (stats.path.sent_packets, stats.path.lost_packets);
         (Some(stats.path.rtt), Totals { sent: stats.udp_tx.bytes, received: stats.udp_rx.bytes, packets, lost })
+    }
+
+    pub(super) fn delivered(&self) -> u64 {
+        self.1.delivered.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn prepare_bulk(&self, is_urgent: bool, limits: &LinkLimits) {
+        self.1.is_urgent.store(is_urgent, Ordering::Relaxed);
+        let wanted = (2 * self.0.stats().path.cwnd).min(limits.for_downloads().window.into());
+        self.0.set_send_window(wanted.max(send_window(limits)));
     }
 
     /// How the connection ended, if it has.
@@ -96,7 +108,14 @@ pub(crate) fn link(connection: Connection, dialled: bool, setting: &LinkContext)
         ending.note(end_of(&error));
     });
     let source = Source::Quic(connection.clone());
-    Some(Link::new(facts, terms, super::Carrier::Quic(Carrier(connection)), source))
+    let shared = connection.congestion_state().into_any().downcast::<DelayWindow>().map(|it| it.shared);
+    Some(Link::new(facts, terms, super::Carrier::Quic(Carrier(connection, shared.unwrap_or_default())), source))
+}
+
+/// The least send buffer: less than the window of a stream. A writer then goes on with each acknowledgement. Otherwise a
+/// slow link takes all there is room for at once, and nothing for a minute, which looks as if the peer read nothing.
+fn send_window(limits: &LinkLimits) -> u64 {
+    limits.window.min(limits.stream_window / 4 * 3).into()
 }
 
 /// What holds for connections from the first datagram on, before anybody is let in.
@@ -109,10 +128,7 @@ fn transport(limits: &LinkLimits, guards: Guards, dialled: bool) -> TransportCon
     let mut transport = TransportConfig::default();
     let mut mtu = MtuDiscoveryConfig::default();
     mtu.upper_bound(MAX_DATAGRAM);
-    // Less than the window of a stream. A writer then goes on with each acknowledgement; else a slow link takes all there is room
-    // for at once, and nothing for a minute, which looks as if the peer read nothing.
-    let most = limits.window.min(limits.stream_window / 4 * 3);
-    let send_window = if guards.has(Guard::Stall) { most.into() } else { u64::MAX };
+    let send_window = if guards.has(Guard::Stall) { send_window(limits) } else { u64::MAX };
     transport
         .max_concurrent_bidi_streams(streams.into())
         .max_concurrent_uni_streams(0_u8.into())
@@ -120,6 +136,7 @@ fn transport(limits: &LinkLimits, guards: Guards, dialled: bool) -> TransportCon
         .stream_receive_window(limits.stream_window.into())
         .receive_window(window.into())
         .send_window(send_window)
+        .congestion_controller_factory(Arc::new(congestion::Factory))
         .keep_alive_interval(Some(limits.keep_alive))
         .max_idle_timeout(IdleTimeout::try_from(limits.idle).ok())
         .mtu_discovery_config(Some(mtu));

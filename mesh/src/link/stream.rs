@@ -73,13 +73,24 @@ impl Send {
 
     async fn put(&mut self, piece: Bytes) -> Result<(), StreamError> {
         let Self { to, terms, .. } = self;
-        let stalled = terms.clock.sleep(STALL_TIME);
         terms.meter.count_sent(piece.len());
+        if let Some(end) = terms.end() {
+            return Err(StreamError::Ended(end));
+        }
+        // Most pieces are taken at once, and then need neither a timer nor a subscription.
         tokio::select! {
             biased;
-            end = terms.ended() => Err(StreamError::Ended(end)),
-            sent = to.send(piece) => sent,
-            () = stalled, if terms.guards.has(Guard::Stall) => Err(StreamError::Stalled),
+            sent = to.send(piece) => sent.map_err(|error| terms.end().map_or(error, StreamError::Ended)),
+            end = async { terms.ended().await } => Err(StreamError::Ended(end)),
+            () = async { terms.clock.sleep(STALL_TIME).await }, if terms.guards.has(Guard::Stall) => Err(StreamError::Stalled),
+        }
+    }
+
+    /// Over QUIC, buffered data of streams with a higher priority is sent first. The default is 0.
+    pub(crate) fn set_priority(&self, priority: i32) {
+        if let ToPeer::Quic(to) = &self.to {
+            // A closed stream fails at its next send.
+            let _ = to.set_priority(priority);
         }
     }
 
@@ -193,10 +204,13 @@ impl Recv {
             }
             let piece = tokio::select! {
                 biased;
-                end = self.terms.ended() => return Err(StreamError::Ended(end)),
-                piece = self.from.next() => piece?,
+                piece = self.from.next() => piece.map_err(|error| self.terms.end().map_or(error, StreamError::Ended))?,
+                end = async { self.terms.ended().await } => return Err(StreamError::Ended(end)),
             };
             let Some(piece) = piece else {
+                if let Some(end) = self.terms.end() {
+                    return Err(StreamError::Ended(end));
+                }
                 self.frames.end()?;
                 return Ok(None);
             };
