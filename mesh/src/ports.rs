@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::endpoint::PeerAddress;
+use crate::exchange::{BlobOffer, PeerBlobRequest};
 use crate::link::{Exchange, Link};
 
 /// An answer on its way.
@@ -34,6 +35,27 @@ pub struct BlobInfo {
     pub root: ContentRoot,
 }
 
+/// The outcome of [`BlobSource::arriving`].
+#[derive(Debug)]
+pub enum BlobArrival {
+    /// Nothing is arriving for this peer. The blob may have been stored meanwhile.
+    None,
+    /// This site does not fetch the blob for the peer.
+    Declined,
+    /// The download.
+    Blob(Box<dyn ArrivingBlob>),
+}
+
+/// A blob that is being downloaded.
+pub trait ArrivingBlob: Debug + Send + Sync + 'static {
+    /// Its size, its root and its progress.
+    fn offer(&self) -> BlobOffer;
+
+    /// Waits for a group, and returns it behind the tree nodes at these offsets of the outboard; `None` if it will not
+    /// come. The last group comes only once the digest is verified.
+    fn piece<'a>(&'a mut self, nodes: &'a [u64], at: u64, len: usize) -> PortFuture<'a, Option<Bytes>>;
+}
+
 /// Blobs a peer may be given. Whether that peer may have them is decided before this is asked.
 pub trait BlobSource: Debug + Send + Sync + 'static {
     /// What is known of a blob; `None` when it is not here.
@@ -43,6 +65,15 @@ pub trait BlobSource: Debug + Send + Sync + 'static {
     fn is_damaged<'a>(&'a self, _digest: &'a Digest) -> PortFuture<'a, bool> {
         Box::pin(async { Ok(false) })
     }
+
+    /// The download of a blob that is not stored here, if the peer may have its bytes. Starts one if the request orders
+    /// that. It may be dropped while it waits for a source, and the download goes on.
+    fn arriving<'a>(&'a self, _peer: NodeKey, _request: &'a PeerBlobRequest) -> PortFuture<'a, BlobArrival> {
+        Box::pin(async { Ok(BlobArrival::None) })
+    }
+
+    /// Counts bytes that were sent to a peer.
+    fn sent(&self, _link: &Link, _class: protocol::transfer::TransferClass, _bytes: u64) {}
 
     /// Bytes of a blob from `offset`, at most `limit`; empty at the end.
     fn read<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes>;

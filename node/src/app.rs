@@ -518,6 +518,7 @@ impl Node {
             administration,
             keeper,
             home,
+            downloads: Arc::new(self.registry.clone()),
         });
         self.site.does(&exchanges);
         exchanges

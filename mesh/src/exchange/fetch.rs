@@ -1,22 +1,30 @@
 //! Asking for blobs: one request, its verdict, and the pieces as they prove themselves. State is that of one exchange.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use protocol::record::ScopeId;
-use protocol::slice::{BadPiece, SliceVerifier};
+use protocol::slice::{BadPiece, SliceVerifier, TreeNode};
+use protocol::transfer::Referral;
 use protocol::tree::{GROUP, NODE};
 use protocol::{ContentRoot, Digest, canonical};
 
 use super::PIECE_TIME;
-use super::message::{HAVE, MAX_ASKED, MAX_RANGE, MAX_VERDICT, Question, VERSION, Verdict, WANT, Want, head};
+use super::message::{
+    BlobOffer, HAVE, MAX_ASKED, MAX_RANGE, MAX_VERDICT, Question, RANGE, SWARM_VERSION, Supply, SwarmTerms, VERSION,
+    Verdict, WANT, Want, head,
+};
 use crate::guard::Guard;
 use crate::link::{Link, Recv, StreamError};
 
 /// How long a peer may take until it answers.
 pub const ANSWER_TIME: Duration = Duration::from_secs(30);
 
-/// What is wanted of a peer.
+/// An offset that no blob reaches.
+const BEHIND_THE_END: u64 = 1 << 62;
+
+/// A request for a range of a blob.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerBlobRequest {
     /// The scope it is wanted for.
@@ -29,8 +37,10 @@ pub struct PeerBlobRequest {
     pub root: Option<ContentRoot>,
     /// From which byte on, at the edge of a group.
     pub offset: u64,
-    /// How many bytes, at most [`MAX_RANGE`]; the end of the blob comes before.
+    /// How many bytes, at most [`MAX_RANGE`]; the end of the blob comes before. With 0, only the verdict is wanted.
     pub length: u64,
+    /// The further terms.
+    pub terms: SwarmTerms,
 }
 
 /// Why nothing (more) came of a request.
@@ -84,9 +94,15 @@ pub enum PeerBlobAnswer {
     NotHere,
     /// It has it under another root than the one asked for.
     OtherRoot,
+    /// Its upload is full.
+    Busy(BlobOffer, Referral),
+    /// It has accepted an order to fetch, and has no source yet.
+    Searching,
+    /// It does not accept the order to fetch.
+    Declined,
 }
 
-/// A verified piece.
+/// A piece of a blob, verified if the offer has a root.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
     /// Where it lies in the blob.
@@ -100,23 +116,28 @@ pub struct Piece {
 pub struct PeerBlobStream {
     link: Link,
     recv: Recv,
-    size: u64,
-    root: ContentRoot,
-    slice: SliceVerifier,
+    offer: BlobOffer,
+    /// The bytes that are still to come.
+    due: Range<u64>,
+    slice: Option<SliceVerifier>,
 }
 
-/// Asks for a part of a blob.
+/// Asks for a part of a blob. A site of 0.3.0 is asked for a stored blob, whatever the terms say.
 ///
 /// # Errors
 /// [`PeerBlobError`].
 pub async fn ask(link: &Link, request: &PeerBlobRequest) -> Result<PeerBlobAnswer, PeerBlobError> {
-    let PeerBlobRequest { scope, digest, size, root, offset, length } = *request;
+    let PeerBlobRequest { scope, digest, size, root, offset, length, ref terms } = *request;
+    let terms = (link.version() >= SWARM_VERSION).then_some(terms);
+    // A site of 0.3.0 takes no empty range, and sends nothing for one behind the end.
+    let (offset, length) = if terms.is_none() && length == 0 { (BEHIND_THE_END, 1) } else { (offset, length) };
     let want = Want { version: VERSION, scope, digest, root, offset, length };
-    if !want.is_sound() {
+    if !want.is_sound(terms) {
         return Err(PeerBlobError::Unaskable);
     }
+    let head = terms.map_or_else(|| head(WANT, &want), |terms| head(RANGE, &(&want, terms)));
     let (recv, first) = within(link, ANSWER_TIME, async {
-        let (send, mut recv) = link.open(&head(WANT, &want)).await?;
+        let (send, mut recv) = link.open(&head).await?;
         send.finish().await?;
         // Nodes: less than groups within the range, and what leads to its two ends.
         let groups = length.min(MAX_RANGE).div_ceil(GROUP as u64);
@@ -126,64 +147,78 @@ pub async fn ask(link: &Link, request: &PeerBlobRequest) -> Result<PeerBlobAnswe
     })
     .await?;
     let verdict = canonical::decode::<Verdict>(&first.ok_or(PeerBlobError::Truncated)?);
-    let (said, root_said) =
+    let supply = terms.map_or(&Supply::Stored, |terms| &terms.supply);
+    let (offer, referral) =
         match verdict.map_err(|_| PeerBlobError::Malformed("the response header can't be decoded"))? {
             Verdict::NotHere => return Ok(PeerBlobAnswer::NotHere),
             Verdict::OtherRoot if root.is_some() => return Ok(PeerBlobAnswer::OtherRoot),
-            Verdict::OtherRoot => {
-                return Err(PeerBlobError::Malformed("a root mismatch was reported, but the request named no root"));
+            Verdict::Searching if matches!(supply, Supply::Fetch(_)) => return Ok(PeerBlobAnswer::Searching),
+            Verdict::Declined if matches!(supply, Supply::Fetch(_)) => return Ok(PeerBlobAnswer::Declined),
+            Verdict::Here { size, root } => (BlobOffer { size, root: Some(root), available: u64::MAX }, None),
+            Verdict::Arriving(offer) if !offer.is_stored() => (offer, None),
+            Verdict::Busy(offer, referral) if terms.is_some_and(|it| !it.state.insists) => (offer, Some(referral)),
+            Verdict::OtherRoot | Verdict::Searching | Verdict::Declined | Verdict::Arriving(_) | Verdict::Busy(..) => {
+                return Err(PeerBlobError::Malformed("the response does not fit the request"));
             }
-            Verdict::Here { size, root } => (size, root),
         };
     if link.guards().has(Guard::Claim) {
-        match (size, root) {
-            (Some(expected), _) if expected != said => return Err(PeerBlobError::Size { expected, said }),
-            (_, Some(wanted)) if wanted != root_said => {
-                return Err(PeerBlobError::Malformed("the content root is not the requested one"));
-            }
-            _ => {}
+        if let Some(expected) = size.filter(|expected| *expected != offer.size) {
+            return Err(PeerBlobError::Size { expected, said: offer.size });
+        } else if root.is_some() && root != offer.root {
+            return Err(PeerBlobError::Malformed("the content root is not the requested one"));
         }
     }
-    let slice = SliceVerifier::new(root_said, said, &(offset..offset + length));
-    let slice = slice.ok_or(PeerBlobError::Malformed("no blob has this size and this root"))?;
-    Ok(PeerBlobAnswer::Here(Box::new(PeerBlobStream { link: link.clone(), recv, size: said, root: root_said, slice })))
+    if if offer.is_stored() { offer.root.is_none() } else { *supply == Supply::Stored } {
+        return Err(PeerBlobError::Malformed("the response does not fit the request"));
+    } else if let Some(referral) = referral {
+        return Ok(PeerBlobAnswer::Busy(offer, referral));
+    }
+    let due = offset..(offset + length).checked_next_multiple_of(GROUP as u64).unwrap_or(u64::MAX).min(offer.size);
+    let slice = offer.root.map(|root| SliceVerifier::new(root, offer.size, &(offset..offset + length)));
+    let slice =
+        slice.map(|it| it.ok_or(PeerBlobError::Malformed("no blob has this size and this root"))).transpose()?;
+    Ok(PeerBlobAnswer::Here(Box::new(PeerBlobStream { link: link.clone(), recv, offer, due, slice })))
 }
 
 impl PeerBlobStream {
-    /// The length of the whole blob, as the peer says; it is what was asked for, if anything was.
+    /// The peer's copy. Its size and its root are those that were asked for, if any were.
     #[must_use]
-    pub const fn size(&self) -> u64 {
-        self.size
+    pub const fn offer(&self) -> BlobOffer {
+        self.offer
     }
 
-    /// The root the pieces are held against.
+    /// The tree nodes that prove the last piece.
     #[must_use]
-    pub const fn root(&self) -> ContentRoot {
-        self.root
+    pub fn path(&self) -> &[TreeNode] {
+        self.slice.as_ref().map_or(&[], SliceVerifier::path)
     }
 
-    /// The next piece, verified; `None` when all are there. After an error no more is to be asked.
+    /// The next piece; `None` when all are there, or all that have reached the peer. After an error no more is to be asked.
+    /// It may be dropped while it waits.
     ///
     /// # Errors
     /// [`PeerBlobError`].
     pub async fn next(&mut self) -> Result<Option<Piece>, PeerBlobError> {
-        let Self { link, recv, slice, .. } = self;
-        let due = slice.due();
-        let most = due.map_or(1, |(nodes, group)| nodes + group);
-        let came = within(link, PIECE_TIME, async { Ok(recv.next_within(most).await?) }).await?;
-        match (came, due) {
-            (None, None) => Ok(None),
-            (None, Some(_)) => Err(PeerBlobError::Truncated),
-            (Some(_), None) => Err(BadPiece::Surplus.into()),
-            (Some(mut bytes), Some((nodes, _))) => {
-                let (at, begin) = match slice.take(&bytes) {
-                    Err(BadPiece::Bytes(at)) if !link.guards().has(Guard::Piece) => (at, nodes),
-                    taken => taken?,
-                };
-                bytes.advance(begin);
-                Ok(Some(Piece { at, bytes }))
-            }
+        let Self { link, recv, slice, due, offer } = self;
+        let group = usize::try_from(due.end.saturating_sub(due.start)).unwrap_or(GROUP).min(GROUP);
+        let nodes = slice.as_ref().and_then(SliceVerifier::due).map_or(0, |(nodes, _)| nodes);
+        let came = within(link, PIECE_TIME, async { Ok(recv.next_within((nodes + group).max(1)).await?) }).await?;
+        let mut bytes = match came {
+            None if group == 0 || !offer.is_stored() => return Ok(None),
+            None => return Err(PeerBlobError::Truncated),
+            Some(_) if group == 0 => return Err(BadPiece::Surplus.into()),
+            Some(bytes) => bytes,
+        };
+        match slice.as_mut().map(|slice| slice.take(&bytes)) {
+            Some(Err(BadPiece::Bytes(_))) if !link.guards().has(Guard::Piece) => {}
+            Some(Err(bad)) => return Err(bad.into()),
+            None if bytes.len() != group => return Err(BadPiece::Length { expected: group, found: bytes.len() }.into()),
+            Some(Ok(_)) | None => {}
         }
+        bytes.advance(nodes);
+        let at = due.start;
+        due.start += group as u64;
+        Ok(Some(Piece { at, bytes }))
     }
 }
 
@@ -217,7 +252,7 @@ async fn within<T>(
     time: Duration,
     what: impl Future<Output = Result<T, PeerBlobError>>,
 ) -> Result<T, PeerBlobError> {
-    let late = link.clock().sleep(time);
+    let late = async { link.clock().sleep(time).await };
     tokio::select! {
         biased;
         done = what => done,

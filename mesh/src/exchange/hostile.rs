@@ -102,7 +102,15 @@ fn links(clock: &Hand, guards: [Guards; 2]) -> (Link, Link) {
 
 fn wanted(bytes: &[u8]) -> PeerBlobRequest {
     let (digest, root) = (Digest::sha256(bytes), Some(tree(bytes).0));
-    PeerBlobRequest { scope: SCOPE, digest, size: Some(bytes.len() as u64), root, offset: 0, length: MAX_RANGE }
+    PeerBlobRequest {
+        scope: SCOPE,
+        digest,
+        size: Some(bytes.len() as u64),
+        root,
+        offset: 0,
+        length: MAX_RANGE,
+        terms: SwarmTerms::default(),
+    }
 }
 
 async fn all(mut incoming: PeerBlobStream) -> Result<Vec<u8>, PeerBlobError> {
@@ -116,7 +124,11 @@ async fn all(mut incoming: PeerBlobStream) -> Result<Vec<u8>, PeerBlobError> {
 async fn fetched(link: &Link, request: &PeerBlobRequest) -> Result<Option<Vec<u8>>, PeerBlobError> {
     match soon(ask(link, request)).await? {
         PeerBlobAnswer::Here(incoming) => all(*incoming).await.map(Some),
-        PeerBlobAnswer::NotHere | PeerBlobAnswer::OtherRoot => Ok(None),
+        PeerBlobAnswer::NotHere
+        | PeerBlobAnswer::OtherRoot
+        | PeerBlobAnswer::Busy(..)
+        | PeerBlobAnswer::Searching
+        | PeerBlobAnswer::Declined => Ok(None),
     }
 }
 
@@ -143,9 +155,14 @@ async fn every_range_comes(near: &Link, blobs: &[Bytes]) {
             let expected = &bytes[end.min(offset as usize)..end];
             assert_eq!(fetched(near, &request).await.unwrap().unwrap(), expected, "{} {from} {length}", bytes.len());
         }
+        assert_eq!(
+            fetched(near, &PeerBlobRequest { length: 0, ..wanted(bytes) }).await,
+            Ok(Some(Vec::new())),
+            "a poll"
+        );
         let unknown = PeerBlobRequest { size: None, root: None, ..wanted(bytes) };
         let PeerBlobAnswer::Here(incoming) = soon(ask(near, &unknown)).await.unwrap() else { panic!("it is there") };
-        assert_eq!((incoming.size(), incoming.root()), (bytes.len() as u64, tree(bytes).0));
+        assert_eq!((incoming.offer().size, incoming.offer().root), (bytes.len() as u64, Some(tree(bytes).0)));
         assert_eq!(all(*incoming).await.unwrap(), *bytes);
     }
 }

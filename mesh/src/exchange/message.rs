@@ -1,13 +1,18 @@
-//! What is said about blobs, as bytes. Pure.
+//! The messages of blob exchanges. Pure.
 
+use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
+use protocol::transfer::{ReceiverState, Referral, TransferClass};
 use protocol::tree::GROUP;
-use protocol::{ContentRoot, Digest, canonical};
+use protocol::{ContentRoot, Digest, RepositoryName, canonical};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The version of these exchanges.
 pub const VERSION: u16 = 1;
+
+/// The first link version with [`SwarmTerms`]. Sites of 0.3.0 speak version 1.
+pub const SWARM_VERSION: u16 = 2;
 
 /// Most bytes one request asks for.
 pub const MAX_RANGE: u64 = 64 << 20;
@@ -15,14 +20,18 @@ pub const MAX_RANGE: u64 = 64 << 20;
 /// Most digests one question names.
 pub const MAX_ASKED: usize = 256;
 
-/// How the head of a request for bytes begins.
-pub(super) const WANT: &[u8] = b"blob";
+/// Most sites that a [`FetchOrder`] passes, counting the first.
+pub const MAX_HOPS: usize = 4;
 
-/// How the head of a question who has what begins.
+/// The head of a request for bytes begins with this, and with the next if it has [`SwarmTerms`].
+pub(super) const WANT: &[u8] = b"blob";
+pub(super) const RANGE: &[u8] = b"range";
+
+/// The head of a question about stored blobs begins with this.
 pub(super) const HAVE: &[u8] = b"have";
 
 /// Most bytes of a verdict.
-pub(super) const MAX_VERDICT: usize = 64;
+pub(super) const MAX_VERDICT: usize = 192;
 
 /// Most bytes of the digests of a question.
 pub(super) const MAX_LIST: usize = MAX_ASKED * 80 + 8;
@@ -40,12 +49,57 @@ pub(super) struct Want {
 }
 
 impl Want {
-    /// Whether it is one that may be asked for.
-    pub(super) const fn is_sound(&self) -> bool {
-        self.length > 0
+    /// Whether it is one that may be asked for. Only a request with terms may be empty.
+    pub(super) fn is_sound(&self, terms: Option<&SwarmTerms>) -> bool {
+        let is_too_far =
+            |terms: &SwarmTerms| matches!(&terms.supply, Supply::Fetch(order) if order.passed.len() >= MAX_HOPS);
+        terms.map_or(self.length > 0, |terms| !is_too_far(terms))
             && self.length <= MAX_RANGE
             && self.offset.is_multiple_of(GROUP as u64)
             && self.offset.checked_add(self.length).is_some()
+    }
+}
+
+/// A request to fetch a blob for the asker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FetchOrder {
+    /// The repository that needs the blob.
+    pub repository: RepositoryName,
+    /// The manifest that names it, or that it is.
+    pub image: Option<Digest>,
+    /// The sites for which the asker is fetching in its turn. They are not asked.
+    pub passed: Vec<NodeKey>,
+}
+
+/// The copies that may serve a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Supply {
+    /// Only a stored blob.
+    Stored,
+    /// Also one that is arriving.
+    Arriving,
+    /// Also one that the asked site has to fetch first.
+    Fetch(Box<FetchOrder>),
+}
+
+/// The part of a request that sites of 0.3.0 are not told.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SwarmTerms {
+    /// The copies that may serve it.
+    pub supply: Supply,
+    /// Its urgency.
+    pub class: TransferClass,
+    /// The state of the asker's transfer.
+    pub state: ReceiverState,
+    /// The rate at which the asker serves others; 0 if it does not.
+    pub upload: u64,
+}
+
+impl Default for SwarmTerms {
+    /// The terms of a site of 0.3.0.
+    fn default() -> Self {
+        let state = ReceiverState { insists: true, ..ReceiverState::default() };
+        Self { supply: Supply::Stored, class: TransferClass::Pull, state, upload: 0 }
     }
 }
 
@@ -56,7 +110,26 @@ pub(super) struct Question {
     pub(super) scope: ScopeId,
 }
 
-/// The first frame of an answer.
+/// A site's copy of a blob.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BlobOffer {
+    /// The length of the blob.
+    pub size: u64,
+    /// Its root. `None` while it arrives from an upstream: its pieces then come without proofs.
+    pub root: Option<ContentRoot>,
+    /// The bytes that have arrived at the site; `u64::MAX` if it has stored the blob.
+    pub available: u64,
+}
+
+impl BlobOffer {
+    /// Whether the site has stored the blob, and so has checked its digest.
+    #[must_use]
+    pub const fn is_stored(&self) -> bool {
+        self.available == u64::MAX
+    }
+}
+
+/// The first frame of an answer. A [`WANT`] gets only the first three.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Verdict {
     /// It is here, whole; its pieces follow.
@@ -65,14 +138,22 @@ pub(super) enum Verdict {
     NotHere,
     /// It is here under another root; nothing follows.
     OtherRoot,
+    /// It is arriving; its pieces follow, and the answer ends early when none has arrived for a while.
+    Arriving(BlobOffer),
+    /// The upload is full; nothing follows.
+    Busy(BlobOffer, Referral),
+    /// The site is looking for a source.
+    Searching,
+    /// The site does not fetch for others, or not now.
+    Declined,
 }
 
-/// A head: what it is, and what it says.
+/// A head: its kind, and its content.
 pub(super) fn head<T: Serialize>(word: &[u8], what: &T) -> Vec<u8> {
     [word, &canonical::encode(what)].concat()
 }
 
-/// What a head of this kind says; `None`: it is of another kind, or says nothing we know.
+/// The content of a head of this kind; `None`: it is of another kind, or malformed.
 pub(super) fn said<T: Serialize + DeserializeOwned>(word: &[u8], head: &[u8]) -> Option<T> {
     canonical::decode(head.strip_prefix(word)?).ok()
 }

@@ -4,24 +4,31 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use protocol::record::ScopeId;
 use protocol::slice::{SliceStep, SliceSteps};
-use protocol::tree::{NODE, outboard_len};
+use protocol::transfer::{ARRIVAL_WAIT, SlotRequest, TransferClass};
+use protocol::tree::{GROUP, NODE, outboard_len};
 use protocol::{Digest, canonical};
 use tokio::sync::{OnceCell, Semaphore};
 
-use super::message::{HAVE, MAX_ASKED, MAX_LIST, Question, VERSION, Verdict, WANT, Want, said};
+use super::PeerBlobRequest;
+use super::message::{
+    BlobOffer, HAVE, MAX_ASKED, MAX_LIST, Question, RANGE, Supply, SwarmTerms, VERSION, Verdict, WANT, Want, said,
+};
+use super::uploads::Uploads;
 use crate::guard::Guard;
 use crate::link::{CloseCode, Exchange, Link, LinkEnd, Send, StreamError};
 use crate::pace::{Bucket, RateLimit};
-use crate::ports::{BlobInfo, BlobRights, BlobSource};
+use crate::ports::{ArrivingBlob, BlobArrival, BlobInfo, BlobRights, BlobSource};
 use crate::tasks::Tasks;
 
-/// Exchanges of one link that are answered at once; those above wait.
+/// Exchanges of one link and class that read from the store at once; those above wait.
 pub const AT_ONCE: usize = 16;
 
 /// Questions of one link that are answered.
@@ -29,6 +36,9 @@ pub const QUESTIONS: RateLimit = RateLimit { per_second: 20, burst: 40 };
 
 /// How long one piece may take.
 pub const PIECE_TIME: Duration = Duration::from_secs(60);
+
+/// A link counts as urgent for this long after a request of a pull.
+const URGENT_FOR: Duration = Duration::from_secs(3);
 
 /// Bytes of a blob, and of its tree, that are read at once.
 const READ: [u64; 2] = [256 * 1024, 64 * 1024];
@@ -51,13 +61,21 @@ pub struct BlobServer {
     source: Arc<dyn BlobSource>,
     rights: Arc<dyn BlobRights>,
     reads: Mutex<BTreeMap<Place, Weak<OnceCell<Bytes>>>>,
+    uploads: Uploads,
 }
 
 impl BlobServer {
     /// Gives what `source` has to whom `rights` allows.
     #[must_use]
     pub fn new(source: Arc<dyn BlobSource>, rights: Arc<dyn BlobRights>) -> Self {
-        Self { source, rights, reads: Mutex::default() }
+        // The seed only spreads receivers over each other, and need not be secret.
+        Self { source, rights, reads: Mutex::default(), uploads: Uploads::new([0; 32]) }
+    }
+
+    /// The rate at which this site serves others, for [`SwarmTerms::upload`].
+    #[must_use]
+    pub fn upload_rate(&self) -> u64 {
+        self.uploads.rate()
     }
 
     /// What a peer may know of a blob. The work is the same whatever comes out, so that its time tells nothing.
@@ -70,7 +88,7 @@ impl BlobServer {
     }
 
     /// Whether the peer would get the blob if this site's copy were sound. Like `known`, it does the same work for all.
-    async fn is_damaged_for(&self, link: &Link, want: &Want) -> io::Result<bool> {
+    async fn is_damaged_for(&self, link: &Link, want: &PeerBlobRequest) -> io::Result<bool> {
         let may = self.rights.may_give(&link.peer(), &want.scope, &want.digest).await?;
         Ok(self.source.is_damaged(&want.digest).await? && may)
     }
@@ -181,7 +199,7 @@ impl Drop for Ending {
 /// Whether an exchange with this head is about blobs.
 #[must_use]
 pub fn is_about_blobs(head: &[u8]) -> bool {
-    head.starts_with(WANT) || head.starts_with(HAVE)
+    [WANT, RANGE, HAVE].iter().any(|word| head.starts_with(word))
 }
 
 /// What is answered on one link. Dropped, it ends what is under way.
@@ -189,6 +207,7 @@ pub fn is_about_blobs(head: &[u8]) -> bool {
 pub struct LinkBlobServer {
     answers: Arc<Answers>,
     tasks: Ending,
+    count: AtomicU32,
 }
 
 /// What the answers on a link share: the places there are, and the pace of questions.
@@ -196,25 +215,47 @@ pub struct LinkBlobServer {
 struct Answers {
     link: Link,
     giver: Arc<BlobServer>,
-    slots: Semaphore,
+    /// For pulls and questions, and for replication.
+    slots: [Semaphore; 2],
     questions: Mutex<Bucket>,
+    last_pull: Mutex<Option<Duration>>,
+}
+
+impl Answers {
+    async fn slot(&self, class: TransferClass) -> Result<tokio::sync::SemaphorePermit<'_>, Stopped> {
+        self.slots[class as usize].acquire().await.map_err(|_| Stopped::Gone)
+    }
+
+    /// Orders the answer among the others of its link: small blobs, then pulls, then replication, each by arrival.
+    fn prioritise(&self, to: &Send, number: u32, class: TransferClass, size: u64) {
+        let (now, mut last_pull) =
+            (self.link.clock().monotonic(), self.last_pull.lock().unwrap_or_else(PoisonError::into_inner));
+        if size <= GROUP as u64 {
+            return;
+        } else if class == TransferClass::Pull {
+            *last_pull = Some(now);
+        }
+        to.set_priority(-1 - ((class as i32) << 30) - (number % (1 << 29)) as i32);
+        self.link.prepare_bulk(last_pull.is_some_and(|at| now < at + URGENT_FOR));
+    }
 }
 
 impl LinkBlobServer {
     /// Answers of `giver` on `link`.
     #[must_use]
     pub fn new(link: Link, giver: Arc<BlobServer>) -> Self {
-        let slots = Semaphore::new(if link.guards().has(Guard::Exchanges) { AT_ONCE } else { 1 << 20 });
+        let slots =
+            [(); 2].map(|()| Semaphore::new(if link.guards().has(Guard::Exchanges) { AT_ONCE } else { 1 << 20 }));
         let questions = Mutex::new(Bucket::new(QUESTIONS, link.clock().monotonic()));
-        Self { answers: Arc::new(Answers { link, giver, slots, questions }), tasks: Ending(Tasks::default()) }
+        let answers = Arc::new(Answers { link, giver, slots, questions, last_pull: Mutex::default() });
+        Self { answers, tasks: Ending(Tasks::default()), count: AtomicU32::default() }
     }
 
-    /// Answers an exchange once there is a place for it. How many wait is bounded by the link's streams.
+    /// Answers an exchange. The link's streams bound how many are under way.
     pub fn answer(&self, exchange: Exchange) {
-        let answers = Arc::clone(&self.answers);
+        let (answers, number) = (Arc::clone(&self.answers), self.count.fetch_add(1, Ordering::Relaxed));
         self.tasks.0.spawn("exchange about a blob", async move {
-            let Ok(_slot) = answers.slots.acquire().await else { return };
-            if let Err(Stopped::Malformed) = answer(&answers, exchange).await {
+            if let Err(Stopped::Malformed) = answer(&answers, number, exchange).await {
                 answers.link.close(CloseCode::MALFORMED);
             }
         });
@@ -230,20 +271,27 @@ pub async fn serve(link: Link, giver: Arc<BlobServer>) -> LinkEnd {
     link.closed().await
 }
 
-async fn answer(answers: &Answers, exchange: Exchange) -> Result<(), Stopped> {
+async fn answer(answers: &Answers, number: u32, exchange: Exchange) -> Result<(), Stopped> {
     let Answers { link, giver, questions, .. } = answers;
-    if let Some(want) = said::<Want>(WANT, &exchange.head) {
-        give(link, giver, want, exchange).await
-    } else if let Some(question) = said::<Question>(HAVE, &exchange.head) {
-        tell(link, giver, questions, question, exchange).await
-    } else {
-        Err(Stopped::Malformed)
+    if let Some(question) = said::<Question>(HAVE, &exchange.head) {
+        let _slot = answers.slot(TransferClass::Pull).await?;
+        return tell(link, giver, questions, question, exchange).await;
     }
+    let with_terms = said::<(Want, SwarmTerms)>(RANGE, &exchange.head).map(|(want, terms)| (want, Some(terms)));
+    let (want, terms) = with_terms.or_else(|| Some((said(WANT, &exchange.head)?, None))).ok_or(Stopped::Malformed)?;
+    if !(want.is_sound(terms.as_ref()) && want.version == VERSION) && link.guards().has(Guard::Range) {
+        return Err(Stopped::Malformed);
+    }
+    let Want { scope, digest, root, offset, length, .. } = want;
+    let request = PeerBlobRequest { scope, digest, size: None, root, offset, length, terms: terms.unwrap_or_default() };
+    // The rest of the peer's stream is not read, and stays open.
+    let Exchange { send: to, recv: _recv, .. } = exchange;
+    give(answers, number, &request, to).await
 }
 
 /// Sends a frame that has to be taken in time.
 async fn send(link: &Link, to: &mut Send, frame: Bytes) -> Result<(), Stopped> {
-    let late = link.clock().sleep(PIECE_TIME);
+    let late = async { link.clock().sleep(PIECE_TIME).await };
     tokio::select! {
         biased;
         sent = to.send(frame) => Ok(sent?),
@@ -251,42 +299,136 @@ async fn send(link: &Link, to: &mut Send, frame: Bytes) -> Result<(), Stopped> {
     }
 }
 
-async fn give(link: &Link, giver: &BlobServer, want: Want, exchange: Exchange) -> Result<(), Stopped> {
-    // What else the peer says on this stream is not read; the stream stays open in both directions.
-    let Exchange { send: mut to, recv: _recv, .. } = exchange;
-    if !(want.is_sound() && want.version == VERSION) && link.guards().has(Guard::Range) {
-        return Err(Stopped::Malformed);
-    }
-    let held = giver.known(link, &want.scope, &want.digest).await?;
-    let verdict = match held {
-        // A reset stream is a failure to every version. `NotHere` would become a 404.
-        None if giver.is_damaged_for(link, &want).await? => return Err(Stopped::Gone),
-        None => Verdict::NotHere,
-        Some(BlobInfo { root, .. }) if want.root.is_some_and(|wanted| wanted != root) => Verdict::OtherRoot,
-        Some(BlobInfo { size, root }) => Verdict::Here { size, root },
+/// The copy from which a request is served.
+enum LocalCopy {
+    Stored(BlobInfo),
+    Arriving(Box<dyn ArrivingBlob>),
+}
+
+/// Finds the copy for a request, or else the verdict.
+async fn find(answers: &Answers, request: &PeerBlobRequest) -> Result<Result<LocalCopy, Verdict>, Stopped> {
+    let (Answers { link, giver, .. }, PeerBlobRequest { scope, digest, terms, .. }) = (answers, request);
+    let stored = async || {
+        let _slot = answers.slot(terms.class).await?;
+        Ok::<_, Stopped>(giver.known(link, scope, digest).await?)
     };
-    send(link, &mut to, canonical::encode(&verdict).into()).await?;
-    if let Verdict::Here { size, .. } = verdict {
-        let mut bytes = Window::new(giver, want.digest, Part::Bytes, size);
-        let mut tree = Window::new(giver, want.digest, Part::Tree, outboard_len(size));
-        let mut piece = BytesMut::new();
-        for step in SliceSteps::new(size, &(want.offset..want.offset.saturating_add(want.length))) {
-            match step {
-                SliceStep::Node(at) => piece.extend_from_slice(&tree.bytes(at, NODE).await?),
-                SliceStep::Group(at, len) => {
-                    let group = bytes.bytes(at, len).await?;
-                    let frame = if piece.is_empty() {
-                        group
-                    } else {
-                        piece.extend_from_slice(&group);
-                        piece.split().freeze()
-                    };
-                    send(link, &mut to, frame).await?;
-                }
+    let mut held = stored().await?;
+    if held.is_none() && terms.supply != Supply::Stored {
+        let arrival = tokio::select! {
+            arrival = giver.source.arriving(link.peer(), request) => arrival?,
+            () = link.clock().sleep(ARRIVAL_WAIT) => {
+                return Ok(Err(if terms.supply == Supply::Arriving { Verdict::NotHere } else { Verdict::Searching }));
             }
+        };
+        match arrival {
+            BlobArrival::Blob(blob) => return Ok(Ok(LocalCopy::Arriving(blob))),
+            BlobArrival::Declined => return Ok(Err(Verdict::Declined)),
+            BlobArrival::None => held = stored().await?,
+        }
+    }
+    match held {
+        // A reset stream is a failure to every version. `NotHere` would become a 404.
+        None if giver.is_damaged_for(link, request).await? => Err(Stopped::Gone),
+        held => Ok(held.map(LocalCopy::Stored).ok_or(Verdict::NotHere)),
+    }
+}
+
+async fn give(answers: &Answers, number: u32, request: &PeerBlobRequest, mut to: Send) -> Result<(), Stopped> {
+    let (Answers { link, giver, .. }, SwarmTerms { class, state, upload, .. }) = (answers, request.terms.clone());
+    let range = request.offset..request.offset.saturating_add(request.length);
+    let found = find(answers, request).await?.and_then(|copy| {
+        let (offer, verdict) = match &copy {
+            &LocalCopy::Stored(BlobInfo { size, root }) => {
+                (BlobOffer { size, root: Some(root), available: u64::MAX }, Verdict::Here { size, root })
+            }
+            LocalCopy::Arriving(blob) => (blob.offer(), Verdict::Arriving(blob.offer())),
+        };
+        if request.root.is_some() && request.root != offer.root {
+            return Err(Verdict::OtherRoot);
+        }
+        let (BlobOffer { size, available, .. }, round_trip) = (offer, link.round_trip());
+        let (peer, blob, length, is_last) = (link.peer(), request.digest, request.length, range.end >= size);
+        let slot = SlotRequest { peer, blob, size, state, length, is_last, upload, available, round_trip };
+        giver
+            .uploads
+            .admit(link, &slot)
+            .map_or(Ok((copy, size, verdict)), |referral| Err(Verdict::Busy(offer, referral)))
+    });
+    let verdict = found.as_ref().map_or_else(|verdict| *verdict, |(.., verdict)| *verdict);
+    send(link, &mut to, canonical::encode(&verdict).into()).await?;
+    if let Some((copy, size, _)) = found.ok().filter(|_| !range.is_empty()) {
+        answers.prioritise(&to, number, class, size);
+        let mut sender = PieceSender { answers, to: &mut to, class, sent: 0 };
+        match copy {
+            LocalCopy::Stored(_) => sender.stored(request.digest, size, &range).await?,
+            LocalCopy::Arriving(blob) => sender.arriving(blob, &range).await?,
         }
     }
     Ok(to.finish().await?)
+}
+
+/// Sends the pieces of one range, and counts them when it is dropped.
+struct PieceSender<'a> {
+    answers: &'a Answers,
+    to: &'a mut Send,
+    class: TransferClass,
+    sent: u64,
+}
+
+impl PieceSender<'_> {
+    async fn send(&mut self, frame: Bytes, len: usize) -> Result<(), Stopped> {
+        send(&self.answers.link, self.to, frame).await?;
+        self.sent += len as u64;
+        Ok(())
+    }
+
+    async fn stored(&mut self, digest: Digest, size: u64, range: &Range<u64>) -> Result<(), Stopped> {
+        let (answers, mut piece) = (self.answers, BytesMut::new());
+        let _slot = answers.slot(self.class).await?;
+        let mut bytes = Window::new(&answers.giver, digest, Part::Bytes, size);
+        let mut tree = Window::new(&answers.giver, digest, Part::Tree, outboard_len(size));
+        for step in SliceSteps::new(size, range) {
+            match step {
+                SliceStep::Node(at) => piece.extend_from_slice(&tree.bytes(at, NODE).await?),
+                SliceStep::Group(at, len) => {
+                    let mut frame = bytes.bytes(at, len).await?;
+                    if !piece.is_empty() {
+                        piece.extend_from_slice(&frame);
+                        frame = piece.split().freeze();
+                    }
+                    self.send(frame, len).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends early when no piece arrives for [`ARRIVAL_WAIT`], so that the peer can tell a slow source from a dead link.
+    async fn arriving(&mut self, mut blob: Box<dyn ArrivingBlob>, range: &Range<u64>) -> Result<(), Stopped> {
+        let (BlobOffer { size, root, .. }, mut nodes) = (blob.offer(), Vec::new());
+        for step in SliceSteps::new(size, range) {
+            match step {
+                SliceStep::Node(at) => nodes.extend(root.map(|_| at)),
+                SliceStep::Group(at, len) => {
+                    let piece = tokio::select! {
+                        biased;
+                        piece = blob.piece(&nodes, at, len) => piece?,
+                        () = async { self.answers.link.clock().sleep(ARRIVAL_WAIT).await } => None,
+                    };
+                    let Some(piece) = piece else { break };
+                    self.send(piece, len).await?;
+                    nodes.clear();
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for PieceSender<'_> {
+    fn drop(&mut self) {
+        self.answers.giver.source.sent(&self.answers.link, self.class, self.sent);
+    }
 }
 
 async fn tell(

@@ -46,7 +46,7 @@ pub struct Versions {
 
 impl Versions {
     /// What this build speaks.
-    pub const OURS: Self = Self { oldest: 1, newest: 1 };
+    pub const OURS: Self = Self { oldest: 1, newest: 2 };
 
     /// The greatest that both speak.
     #[must_use]
@@ -268,7 +268,7 @@ impl HelloContext {
         if version != common && self.guards.has(Guard::Version) {
             return Err(HelloError::Version);
         }
-        self.admit(link, grant);
+        self.admit(link, grant, version);
         Ok(Part { grant, received: Some(received), version, chain })
     }
 
@@ -281,7 +281,7 @@ impl HelloContext {
             return Err(HelloError::Malformed("expected a hello, received a welcome"));
         };
         let (grant, chain, version) = self.judge(link, by).await?;
-        self.admit(link, grant);
+        self.admit(link, grant, version);
         let received = if grant.is_some() { PeerReception::Full } else { PeerReception::RenewOnly };
         let welcome = Message::Welcome { by: self.introduction(link.peer()), version, received };
         say(exchange.send, &welcome).await?;
@@ -334,8 +334,13 @@ impl HelloContext {
         }
     }
 
-    fn admit(&self, link: &Link, grant: Option<RecordId>) {
-        link.admit(&if grant.is_some() { self.limits } else { self.limits.renewing() });
+    fn admit(&self, link: &Link, grant: Option<RecordId>, version: u16) {
+        link.set_version(version);
+        link.admit(&match grant {
+            Some(_) if link.lane() == Lane::Blob && link.is_dialled() => self.limits.for_downloads(),
+            Some(_) => self.limits,
+            None => self.limits.renewing(),
+        });
     }
 }
 

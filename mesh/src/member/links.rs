@@ -228,6 +228,6 @@ impl MeshMember {
 
     /// A link gave no answer: the next one who asks for a link to that peer gets another. Who uses it may go on.
     pub fn doubt(&self, link: &Link) {
-        self.links.lock().remove(&link.peer());
+        self.links.lock().retain(|_, cached| !cached.link.is(link));
     }
 }

@@ -299,6 +299,7 @@ pub struct MeshMember {
     nat: Arc<Nat>,
     dials: Mutex<BTreeMap<NodeKey, Arc<Dialling>>>,
     usage: usage::AuthorUsage,
+    giver: Arc<BlobServer>,
 }
 
 impl MeshMember {
@@ -314,6 +315,7 @@ impl MeshMember {
         let tasks = Tasks::default();
         let (events, queue) = mpsc::channel(EVENTS);
         let (network, clock) = (Arc::clone(&parts.network), Arc::clone(&parts.clock));
+        let giver = Arc::clone(&parts.giver);
         if let Some(beacon) = parts.beacon {
             let speaker =
                 BeaconIdentity { secret: parts.secret.clone(), mesh: parts.mesh, clock: Arc::clone(&clock), guards };
@@ -332,7 +334,17 @@ impl MeshMember {
             }
         });
         let links = LinkCache::start(&clock, &tasks);
-        Ok(Arc::new(Self { commands: events, network, clock, tasks, links, nat, dials: Mutex::default(), usage }))
+        Ok(Arc::new(Self {
+            commands: events,
+            network,
+            clock,
+            tasks,
+            links,
+            nat,
+            dials: Mutex::default(),
+            usage,
+            giver,
+        }))
     }
 
     /// Leaves: peers are told, and nothing is sent or taken any more.
@@ -427,6 +439,12 @@ impl MeshMember {
         }
         outcome.strangers.extend(rest.iter().map(|held| held.record.id()));
         Ok(outcome)
+    }
+
+    /// See [`BlobServer::upload_rate`].
+    #[must_use]
+    pub fn upload_rate(&self) -> u64 {
+        self.giver.upload_rate()
     }
 
     /// Whether a record has come here.

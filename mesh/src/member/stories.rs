@@ -896,6 +896,7 @@ async fn a_blob_comes_over_a_link_for_blobs_and_over_the_one_there_is() {
         root: None,
         offset: 0,
         length: exchange::MAX_RANGE,
+        terms: exchange::SwarmTerms::default(),
     };
     let member = scene.members[0].as_ref().unwrap();
     for can_dial in [true, false] {

@@ -83,6 +83,8 @@ impl Node {
         let registry = self.registry.clone();
         self.until_stopped("reports of sites", async move { registry.collect_site_reports().await });
         let registry = self.registry.clone();
+        self.until_stopped("repair of blobs", async move { registry.repair_blobs().await });
+        let registry = self.registry.clone();
         self.until_stopped("copies of images", async move { registry.follow_copies().await });
         let (site, names) = (Arc::clone(&self.site), config.mesh.names());
         self.until_stopped("names of sites", async move { site.follow_names(&RealNetwork, &names).await });

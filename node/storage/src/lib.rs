@@ -27,6 +27,7 @@ pub mod meta;
 pub mod note;
 mod reading;
 pub mod rebuild;
+pub mod recheck;
 pub mod room;
 pub mod scrub;
 pub mod sealed;

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use wire::inspect::TransferKind;
 
 use super::candidates::ASKED;
-use super::peers::{DOUBT, HEDGE};
+use super::search::{DOUBT, HEDGE};
 use super::{Fetch, TransferSubject};
 
 impl Fetch {

@@ -1,5 +1,8 @@
 //! Which sites are asked for content, in which order, and why. No state.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use mesh::member::{CandidateGround, MeshMember};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
@@ -16,6 +19,9 @@ const HINTED: usize = 4;
 
 /// Most sites that are asked because they pushed an image or are authorities.
 const KEEPERS: usize = 6;
+
+/// For this long after its start, a node has not heard yet which sites are online.
+const STARTING: Duration = Duration::from_secs(5);
 
 /// Moves `keepers` directly behind the first `hinted` candidates. A short list has all sites that are present, so only a
 /// long one is added to.
@@ -56,6 +62,14 @@ impl Fetch {
         };
         let consider = |peer: &NodeKey, reply| trail.consider(&self.0.parts.site.name_of(peer), ground(peer), reply);
         let mut candidates: Vec<NodeKey> = known.iter().map(|(peer, _)| *peer).collect();
+        if self.0.parts.clock.monotonic() < self.0.started + STARTING {
+            candidates.extend(
+                keepers
+                    .iter()
+                    .filter(|keeper| known.iter().all(|(known, _)| known != *keeper))
+                    .collect::<BTreeSet<_>>(),
+            );
+        }
         // Hints name a few thousand images of each site at most, and none of which a site has only the manifest.
         let hinted = if wanted.image == Some(wanted.digest) { 1 } else { HINTED };
         put_forward(&mut candidates, hinted, keepers.clone());

@@ -1,9 +1,10 @@
 //! One download: from a source into an upload session, then a blob. Owns the session while it runs.
 //!
-//! A source that breaks off is followed by the next, from the byte reached. What all of them together leave undone stays in
-//! the session, saved after each MiB: a later download of the digest goes on from there, also after a crash.
+//! A source that breaks off is followed by the next, from the byte reached, and a broken link is waited for while a client
+//! waits. The session is saved as it grows, so a later download of the digest goes on from there, also after a crash.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::Digest;
@@ -13,7 +14,8 @@ use tokio::sync::{mpsc, watch};
 use wire::inspect::TransferKind;
 
 use super::paced::CurrentPace;
-use super::source::{ContentSource, ContentStream, Pieces, SourceError, WantedContent};
+use super::sharing::Sharing;
+use super::source::{ContentSource, ContentStream, Pieces, Proof, SourceError, WantedContent};
 use super::{FetchBasis, FetchError, Inner, TransferSubject, TransferTrail};
 use ground::workers::places::Party;
 use storage::blobs::OpenBlob;
@@ -24,14 +26,30 @@ use storage::uploads::{NewUpload, StagedBlob, StagingError, Writer};
 /// Most bytes fetched again after the process was killed.
 const SAVED_EVERY: u64 = 1 << 20;
 
+/// The session is also saved after this time: on a slow link each byte is dear, and a save costs nothing.
+const SAVED_AFTER: Duration = Duration::from_millis(200);
+
 /// Pieces between source and disk.
 const PIPE: usize = 4;
 
 /// Most bytes taken from the pipe before they are written.
 const GULP: usize = 256 * 1024;
 
-/// How often all sources are tried while each time brings something.
-const ROUNDS: usize = 32;
+/// Most attempts in a row that bring nothing, each at another site.
+const ATTEMPTS: usize = 32;
+
+/// The time for which a download waits for a broken link while a client waits, and the pause between two attempts.
+const PATIENCE: Duration = Duration::from_secs(120);
+const RETRY: Duration = Duration::from_millis(250);
+
+/// A site that has asked within this time counts as a waiting client.
+const STILL_ASKING: Duration = Duration::from_secs(5);
+
+/// The side of a download that tells its readers.
+pub(super) struct Progress {
+    pub(super) state: watch::Sender<State>,
+    pub(super) sharing: Arc<Sharing>,
+}
 
 /// How far a download has come.
 #[derive(Clone, Debug)]
@@ -77,12 +95,13 @@ impl Inner {
         &self,
         wanted: &WantedContent,
         sources: &[Arc<dyn ContentSource>],
-        tell: &watch::Sender<State>,
+        progress: &Progress,
         mut pace: watch::Receiver<CurrentPace>,
     ) {
+        let tell = &progress.state;
         let trail = self.transfers.begin(TransferSubject::of(wanted, TransferKind::Blob));
         sources.iter().for_each(|source| source.announce(&trail));
-        let outcome = self.bring(wanted, sources, tell, &mut pace, &trail).await;
+        let outcome = self.bring(wanted, sources, progress, &mut pace, &trail).await;
         let state = match trail.ended(outcome) {
             Ok(blob) => State::Here(blob),
             Err(why) => {
@@ -107,11 +126,13 @@ impl Inner {
         &self,
         wanted: &WantedContent,
         sources: &[Arc<dyn ContentSource>],
-        tell: &watch::Sender<State>,
+        progress: &Progress,
         pace: &mut watch::Receiver<CurrentPace>,
         trail: &TransferTrail,
     ) -> Result<OpenBlob, FetchError> {
-        let party = sources.iter().find_map(|source| source.party()).or(wanted.project.map(Party::Project));
+        // Replication has many small downloads at once, and must not use up the share of a project's pulls.
+        let (tell, project) = (&progress.state, wanted.project.filter(|_| pace.borrow().is_none()));
+        let party = sources.iter().find_map(|source| source.party()).or(project.map(Party::Project));
         let place = self.places(&wanted.ground).take(party.unwrap_or(Party::Operator)).await;
         let _place = place.map_err(|full| FetchError::Unreachable(full.to_string()))?;
         if let Some(blob) = self.ended(wanted).await? {
@@ -121,7 +142,7 @@ impl Inner {
         }
         let mut desk = self.desk(wanted).await?;
         trail.resumes_at(desk.writer.info().offset);
-        while let Err(why) = self.fill(&mut desk, wanted, sources, tell, trail).await {
+        while let Err(why) = self.fill(&mut desk, wanted, sources, progress, pace, trail).await {
             if !self.gives_up(wanted, tell, Some(pace)) {
                 continue;
             }
@@ -188,38 +209,47 @@ impl Inner {
         desk: &mut Desk,
         wanted: &WantedContent,
         sources: &[Arc<dyn ContentSource>],
-        tell: &watch::Sender<State>,
+        progress: &Progress,
+        pace: &watch::Receiver<CurrentPace>,
         trail: &TransferTrail,
     ) -> Result<(), FetchError> {
-        let mut why = FetchError::Absent;
-        for _ in 0..ROUNDS {
-            let before = desk.writer.info().offset;
+        let (clock, mut why) = (&self.parts.clock, FetchError::Absent);
+        let (mut advanced, mut attempts) = ((clock.monotonic(), desk.writer.info().offset), 0);
+        loop {
             for source in sources {
-                if wanted.size == Some(desk.writer.info().offset) {
-                    // An earlier download had all of it.
-                    return Ok(());
-                }
-                let opened = match source.open(wanted, desk.writer.info().offset, trail).await {
-                    Ok(opened) => opened,
-                    Err(error) => {
-                        why = worse(why, error);
-                        continue;
+                loop {
+                    if wanted.size == Some(desk.writer.info().offset) {
+                        // An earlier download had all of it.
+                        return Ok(());
                     }
-                };
-                match self.take(desk, wanted, opened, tell, trail).await? {
-                    Ok(()) => return Ok(()),
-                    Err(error) => {
-                        trail.broke_off(&error);
-                        why = worse(why, error);
+                    let error = match source.open(wanted, desk.writer.info().offset, trail).await {
+                        Ok(opened) => match self.take(desk, wanted, opened, progress, trail).await? {
+                            Ok(()) => return Ok(()),
+                            Err(error) => trail.broke_off(error),
+                        },
+                        Err(error) => error,
+                    };
+                    (why, attempts) = (worse(why, error), attempts + 1);
+                    if attempts >= ATTEMPTS || !source.has_another_source() {
+                        break;
                     }
                 }
             }
-            let has_another = sources.iter().any(|source| source.has_another_source());
-            if desk.writer.info().offset < before + GROUP as u64 && !has_another {
-                break;
+            let (now, offset) = (clock.monotonic(), desk.writer.info().offset);
+            if offset >= advanced.1 + GROUP as u64 {
+                (advanced, attempts) = ((now, offset), 0);
+                continue;
             }
+            // The table of downloads has a receiver too.
+            let is_awaited = progress.state.receiver_count() > 1
+                || progress.sharing.get().asked.is_some_and(|at| now < at + STILL_ASKING);
+            let is_worth_waiting = is_awaited && pace.borrow().is_none() && sources.iter().any(|it| it.awaits_link());
+            if !is_worth_waiting || now > advanced.0 + PATIENCE {
+                return Err(why);
+            }
+            attempts = 0;
+            clock.sleep(RETRY).await;
         }
-        Err(why)
     }
 
     /// Takes what one source gives. The outer error is ours, the inner one the source's.
@@ -228,10 +258,10 @@ impl Inner {
         desk: &mut Desk,
         wanted: &WantedContent,
         opened: ContentStream,
-        tell: &watch::Sender<State>,
+        progress: &Progress,
         trail: &TransferTrail,
     ) -> Result<Result<(), SourceError>, FetchError> {
-        let ContentStream { size, at, pieces } = opened;
+        let (ContentStream { size, at, pieces }, tell) = (opened, &progress.state);
         let from = desk.writer.info().offset;
         let known = wanted.size.or_else(|| match &*tell.borrow() {
             State::Coming { blob, .. } => Some(blob.size),
@@ -242,16 +272,18 @@ impl Inner {
             return Ok(Err(SourceError::Broken(why)));
         }
         let coming = |to| State::Coming { blob: OpenBlob { file: Arc::clone(&desk.file), size }, to };
+        progress.sharing.get().proof = pieces.proof().map(Arc::new);
         tell.send_replace(coming(from));
         trail.identify(wanted.digest, size);
         let (mut pipe, mut skip, mut at) = (self.pump(pieces), from - at, from);
+        let mut saved = self.parts.clock.monotonic();
         let ended = loop {
             let Some(piece) = pipe.recv().await else { break Ok(()) };
             let (mut next, mut gulped) = (Some(piece), 0);
-            let mut outcome = Ok(());
+            let (mut outcome, mut last_proof) = (Ok(()), None);
             while let Some(piece) = next.take() {
                 match piece {
-                    Ok(mut bytes) => {
+                    Ok((mut bytes, proof)) => {
                         let over = usize::try_from(skip).unwrap_or(usize::MAX).min(bytes.len());
                         bytes = bytes.slice(over..);
                         skip -= over as u64;
@@ -262,6 +294,7 @@ impl Inner {
                         at += bytes.len() as u64;
                         gulped += bytes.len();
                         desk.writer.append(bytes).await?;
+                        last_proof = Some(proof);
                     }
                     Err(error) => outcome = Err(error),
                 }
@@ -269,8 +302,16 @@ impl Inner {
                     next = pipe.try_recv().ok();
                 }
             }
-            trail.received(gulped as u64);
-            tell.send_replace(coming(desk.writer.flush().await?));
+            let written = desk.writer.flush().await?;
+            if let Some(proof) = last_proof {
+                let mut shared = progress.sharing.get();
+                (shared.proof, shared.tree) = (proof.map(Arc::new), desk.writer.shared_tree());
+            }
+            tell.send_replace(coming(written));
+            if written < size && self.parts.clock.monotonic() > saved + SAVED_AFTER {
+                desk.writer.save().await?;
+                saved = self.parts.clock.monotonic();
+            }
             if outcome.is_err() {
                 break outcome;
             }
@@ -284,7 +325,7 @@ impl Inner {
     }
 
     /// Reads a source ahead of the disk.
-    fn pump(&self, mut pieces: Box<dyn Pieces>) -> mpsc::Receiver<Result<Bytes, SourceError>> {
+    fn pump(&self, mut pieces: Box<dyn Pieces>) -> mpsc::Receiver<Result<(Bytes, Option<Proof>), SourceError>> {
         let (pipe, out) = mpsc::channel(PIPE);
         self.parts.scope.spawn("bytes of a fetch", async move {
             loop {
@@ -292,7 +333,7 @@ impl Inner {
                     piece = pieces.next() => piece.transpose(),
                     () = pipe.closed() => return,
                 };
-                let Some(piece) = piece else { return };
+                let Some(piece) = piece.map(|piece| piece.map(|bytes| (bytes, pieces.proof()))) else { return };
                 let is_last = piece.is_err();
                 if pipe.send(piece).await.is_err() || is_last {
                     return;

@@ -4,16 +4,17 @@ use std::sync::Arc;
 
 use protocol::seam::File;
 use protocol::tree::GROUP;
-use tokio::sync::watch;
 
-use super::FetchError;
 use super::download::State;
+use super::{ContentSource, Download, FetchError};
 use storage::blobs::OpenBlob;
 
 /// A blob while it comes. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct DownloadReader {
-    state: watch::Receiver<State>,
+    download: Download,
+    /// The sources of this reader, for ranges that it wants ahead of the download.
+    sources: Vec<Arc<dyn ContentSource>>,
     size: u64,
     /// The file its bytes are in, once there is one.
     file: Option<Arc<dyn File>>,
@@ -21,25 +22,48 @@ pub struct DownloadReader {
 
 impl DownloadReader {
     /// Waits until the length is known and there is a file to read.
-    pub(super) async fn begin(mut state: watch::Receiver<State>) -> Result<Self, FetchError> {
+    pub(super) async fn begin(mut download: Download) -> Result<Self, FetchError> {
         loop {
             let blob = {
-                let state = state.borrow_and_update();
+                let state = download.state.borrow_and_update();
                 if let State::Failed(why) = &*state {
                     return Err(why.clone());
                 }
                 state.blob().cloned()
             };
             if let Some(blob) = blob {
-                return Ok(Self { state, size: blob.size, file: Some(blob.file) });
+                return Ok(Self { file: Some(blob.file), ..Self::early(download, blob.size) });
             }
-            state.changed().await.map_err(|_| gone())?;
+            download.state.changed().await.map_err(|_| gone())?;
         }
     }
 
     /// One that begins before the first byte, of a blob whose length is known.
-    pub(super) const fn early(state: watch::Receiver<State>, size: u64) -> Self {
-        Self { state, size, file: None }
+    pub(super) const fn early(download: Download, size: u64) -> Self {
+        Self { download, sources: Vec::new(), size, file: None }
+    }
+
+    pub(super) fn with_sources(self, sources: Vec<Arc<dyn ContentSource>>) -> Self {
+        Self { sources, ..self }
+    }
+
+    pub(super) fn sources(&self) -> &[Arc<dyn ContentSource>] {
+        &self.sources
+    }
+
+    /// The download that it follows.
+    #[must_use]
+    pub const fn download(&self) -> &Download {
+        &self.download
+    }
+
+    /// The bytes that are in the file.
+    pub(super) fn written(&self) -> u64 {
+        match &*self.download.state.borrow() {
+            State::Waiting | State::Failed(_) => 0,
+            State::Coming { to, .. } => *to,
+            State::Verified(_) | State::Here(_) | State::Unkept(..) => self.size,
+        }
     }
 
     /// Its length in bytes.
@@ -63,7 +87,7 @@ impl DownloadReader {
         let size = self.size;
         loop {
             let to = {
-                let state = self.state.borrow_and_update();
+                let state = self.download.state.borrow_and_update();
                 if self.file.is_none() {
                     self.file = state.blob().map(|blob| Arc::clone(&blob.file));
                 }
@@ -77,7 +101,7 @@ impl DownloadReader {
             if to > at || to == size {
                 return Ok(to);
             }
-            self.state.changed().await.map_err(|_| gone())?;
+            self.download.state.changed().await.map_err(|_| gone())?;
         }
     }
 
@@ -89,12 +113,12 @@ impl DownloadReader {
         let size = self.size;
         // Of an empty blob there is nothing to wait for but the end.
         loop {
-            match &*self.state.borrow_and_update() {
+            match &*self.download.state.borrow_and_update() {
                 State::Here(blob) => return Ok(OpenBlob { file: Arc::clone(&blob.file), size }),
                 State::Failed(why) | State::Unkept(_, why) => return Err(why.clone()),
                 State::Waiting | State::Coming { .. } | State::Verified(_) => {}
             }
-            self.state.changed().await.map_err(|_| gone())?;
+            self.download.state.changed().await.map_err(|_| gone())?;
         }
     }
 }

@@ -131,6 +131,14 @@ impl Fetch {
         Ok(self.0.parts.store.meta().manifest(repository, &Reference::Digest(*digest)).await?.is_some())
     }
 
+    /// Fetches a manifest for another site. A recent failure counts as the answer, so orders do not circle.
+    pub async fn manifest_on_order(&self, repository: &RepositoryName, digest: &Digest) {
+        let due = self.0.manifests.retry_at(&(repository.clone(), *digest));
+        if due.is_none_or(|due| due <= self.0.parts.clock.monotonic()) {
+            drop(self.manifest(repository, digest).await);
+        }
+    }
+
     pub(super) async fn is_absent(&self, (repository, digest): &Item) -> Result<bool, FetchError> {
         Ok(self.0.parts.store.meta().absent_manifest(repository, &Reference::Digest(*digest)).await?.is_some())
     }
@@ -185,7 +193,7 @@ impl Fetch {
             return Ok(None);
         }
         let (repository, digest) = item;
-        let (Some(scope), Some(peers)) = (self.scope_of(repository), self.throttled_peers(throttle)) else {
+        let (Some(scope), Some(peers)) = (self.scope_of(repository), self.peers(throttle, Vec::new())) else {
             return Ok(None);
         };
         let said = self.said(scope, repository, digest).await?;
@@ -202,7 +210,7 @@ impl Fetch {
             ground: FetchBasis::Project(scope),
         };
         let trail = self.begin_transfer(TransferSubject::of(&wanted, TransferKind::Manifest));
-        let outcome = self.receive_manifest(&*peers, &wanted, said.media_type, &trail).await;
+        let outcome = self.receive_manifest(&peers, &wanted, said.media_type, &trail).await;
         trail.ended(outcome)
     }
 
@@ -270,11 +278,10 @@ async fn whole(
         return Err(SourceError::Broken(format!("a manifest of {size} bytes is too large")));
     }
     let mut all = BytesMut::with_capacity(size);
-    while let Some(piece) = pieces.next().await.inspect_err(|error| trail.broke_off(error))? {
+    while let Some(piece) = pieces.next().await.map_err(|error| trail.broke_off(error))? {
         if all.len() + piece.len() > size {
             return Err(SourceError::Broken("more bytes than were announced".into()));
         }
-        trail.received(piece.len() as u64);
         all.extend_from_slice(&piece);
     }
     Ok(all.freeze())

@@ -3,9 +3,10 @@
 //! A caller joins the running download of a blob, or starts one ([`Fetch::blob`]). The bytes go to an upload session
 //! and to every [`DownloadReader`], each at its own pace. Once the digest is verified, the blob is linked into every
 //! repository that asked for it. A [`ContentSource`] supplies the bytes: other sites (`peers`) or upstream registries
-//! (`proxy`). Manifests are small and are fetched whole (`manifests`): for a pull, for a list (`pages`), or unasked
-//! (`background`). Replication downloads at a pace (`paced`). `holdings` tells other sites which images are stored here, and `transfers` remembers where recent
-//! downloads came from.
+//! (`proxy`), and for a damaged blob its own sound parts (`repair`). Other sites follow a download too, and may order one
+//! (`sharing`). Manifests are small and are fetched whole (`manifests`): for a pull, for a list (`pages`), or unasked
+//! (`background`). Replication downloads at a pace (`paced`). `holdings` tells other sites which images are stored here,
+//! `transfers` remembers where recent downloads came from, and `traffic` counts the bytes.
 //!
 //! State: [`Fetch`] owns the table of running downloads. After a crash, the next download of a digest resumes its
 //! upload session.
@@ -15,25 +16,33 @@ mod background;
 mod candidates;
 mod download;
 mod follower;
+mod helpers;
 mod holdings;
 mod manifests;
 mod paced;
 mod pages;
 mod peers;
+mod read_ahead;
+mod repair;
+mod request;
+mod search;
+mod sharing;
 mod source;
+mod stripes;
 mod suspects;
 #[cfg(test)]
 pub(crate) mod tests;
+mod traffic;
 mod trail;
 mod transfers;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ground::cost::Mutex;
+use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::seam::Clock;
 use protocol::{Digest, RepositoryName};
@@ -50,7 +59,8 @@ use storage::uploads::StagingError;
 
 pub use follower::DownloadReader;
 pub use paced::DownloadPace;
-pub use source::{ContentSource, ContentStream, FetchBasis, Pieces, SourceError, SourceFuture, WantedContent};
+pub use source::{ContentSource, ContentStream, FetchBasis, Pieces, Proof, SourceError, SourceFuture, WantedContent};
+pub use traffic::{TrafficCount, TrafficDirection, TrafficLink};
 pub use trail::{SourceGround, SourceReply, TransferRecord, TransferSubject};
 pub use transfers::{MAX_TRANSFERS, TransferTrail};
 
@@ -141,9 +151,12 @@ struct Inner {
     manifests: manifests::ManifestDownloads,
     page_slots: Arc<Semaphore>,
     suspects: suspects::Suspects,
-    link_shares: peers::LinkShares,
+    link_shares: search::LinkShares,
+    /// The sites that are fetching a blob for this one.
+    helpers: Mutex<BTreeSet<(Digest, NodeKey)>>,
+    part_slots: Arc<Semaphore>,
     transfers: Arc<transfers::TransferLog>,
-    received_from_sites: AtomicU64,
+    started: Duration,
 }
 
 /// Which download: two of one digest have nothing to do with each other when their grounds differ.
@@ -152,10 +165,18 @@ type Key = (FetchBasis, Digest);
 /// A repository that is to have a blob, and the scope of its project when that is known.
 type Whose = (RepositoryName, Option<ScopeId>);
 
-/// A download that is on.
+/// A handle of a download. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Download {
+    state: watch::Receiver<download::State>,
+    wanted: Arc<WantedContent>,
+    sharing: Arc<sharing::Sharing>,
+}
+
+/// An entry in the table of downloads.
 #[derive(Debug)]
 struct Running {
-    state: watch::Receiver<download::State>,
+    download: Download,
     /// Who is to have the blob once it is here.
     repositories: BTreeSet<Whose>,
     pace: watch::Sender<paced::CurrentPace>,
@@ -169,7 +190,7 @@ impl Fetch {
     pub fn new(parts: OpenFetch) -> Self {
         Self(Arc::new(Inner {
             transfers: transfers::TransferLog::new(Arc::clone(&parts.clock)),
-            received_from_sites: AtomicU64::default(),
+            started: parts.clock.monotonic(),
             parts,
             downloads: Mutex::default(),
             places: WorkSlots::new(DOWNLOADS),
@@ -178,7 +199,9 @@ impl Fetch {
             manifests: manifests::ManifestDownloads::default(),
             page_slots: Arc::new(Semaphore::new(pages::AT_ONCE)),
             suspects: suspects::Suspects::default(),
-            link_shares: peers::LinkShares::default(),
+            link_shares: search::LinkShares::default(),
+            helpers: Mutex::default(),
+            part_slots: Arc::new(Semaphore::new(read_ahead::AT_ONCE)),
         }))
     }
 
@@ -221,15 +244,16 @@ impl Fetch {
         // Of another site it is soon known whether it has it, and then a refusal says more than a body that ends too early.
         let size = wanted.size.filter(|_| matches!(wanted.ground, FetchBasis::Upstream(_)));
         let clock = &self.0.parts.clock;
-        let state = self.join(wanted, sources, watch::Sender::new(None));
+        let download = self.join(wanted, sources.clone(), watch::Sender::new(None));
         let (early, late) = (clock.sleep(EARLY), clock.sleep(begins));
-        tokio::select! {
+        let reader = tokio::select! {
             biased;
-            follower = DownloadReader::begin(state.clone()) => follower,
+            reader = DownloadReader::begin(download.clone()) => reader?,
             // Clients wait for bytes much longer than for the head of an answer.
-            () = early, if size.is_some() => Ok(DownloadReader::early(state, size.unwrap_or_default())),
-            () = late => Err(FetchError::Unreachable(format!("no data arrived within {} s", begins.as_secs()))),
-        }
+            () = early, if size.is_some() => DownloadReader::early(download, size.unwrap_or_default()),
+            () = late => return Err(FetchError::Unreachable(format!("no data arrived within {} s", begins.as_secs()))),
+        };
+        Ok(reader.with_sources(sources))
     }
 
     fn join(
@@ -237,33 +261,38 @@ impl Fetch {
         wanted: WantedContent,
         sources: Vec<Arc<dyn ContentSource>>,
         pace: watch::Sender<paced::CurrentPace>,
-    ) -> watch::Receiver<download::State> {
-        let key = (wanted.ground.clone(), wanted.digest);
+    ) -> Download {
+        let (key, wanted) = ((wanted.ground.clone(), wanted.digest), Arc::new(wanted));
+        let whose = (wanted.repository.clone(), wanted.project);
         let mut downloads = self.0.downloads();
         // One whose task was lost has nobody to end it.
-        if let Some(running) = downloads.get_mut(&key).filter(|running| running.state.has_changed().is_ok()) {
-            running.repositories.insert((wanted.repository, wanted.project));
+        if let Some(running) = downloads.get_mut(&key).filter(|running| running.download.state.has_changed().is_ok()) {
+            running.repositories.insert(whose);
             let joining = pace.borrow().clone();
             if paced::outranks(&joining, &running.pace.borrow()) {
                 running.pace.send_replace(joining);
             }
-            return running.state.clone();
+            return Download { wanted, ..running.download.clone() };
         }
         let (tell, state) = watch::channel(download::State::Waiting);
-        let repositories = [(wanted.repository.clone(), wanted.project)].into();
         let is_large_from_site = !matches!(wanted.ground, FetchBasis::Upstream(_))
             && wanted.size.is_none_or(|size| size > protocol::tree::GROUP as u64);
-        let paces = pace.subscribe();
-        downloads.insert(key, Running { state: state.clone(), repositories, pace, is_large_from_site });
+        let (paces, sharing) = (pace.subscribe(), Arc::default());
+        let download = Download { state, wanted: Arc::clone(&wanted), sharing: Arc::clone(&sharing) };
+        downloads.insert(
+            key,
+            Running { download: download.clone(), repositories: [whose].into(), pace, is_large_from_site },
+        );
         drop(downloads);
         let inner = Arc::clone(&self.0);
         self.0.parts.scope.spawn("fetch of a blob", async move {
+            let progress = download::Progress { state: tell, sharing };
             tokio::select! {
-                () = inner.download(&wanted, &sources, &tell, paces) => {}
+                () = inner.download(&wanted, &sources, &progress, paces) => {}
                 () = inner.parts.scope.stopping() => {}
             }
         });
-        state
+        download
     }
 
     /// Whether the bytes of a repository may be at this site.
@@ -286,12 +315,6 @@ impl Fetch {
     #[must_use]
     pub fn running(&self) -> usize {
         self.0.downloads().len()
-    }
-
-    /// Bytes of manifests and blobs that came from other sites since the node started.
-    #[must_use]
-    pub fn received_from_sites(&self) -> u64 {
-        self.0.received_from_sites.load(Ordering::Relaxed)
     }
 }
 

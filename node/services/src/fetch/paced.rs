@@ -4,12 +4,13 @@
 //! State: the pace of each running download, in the table of downloads.
 
 use std::fmt::Debug;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh::exchange::MAX_RANGE;
 use protocol::identity::NodeKey;
+use protocol::transfer::TransferClass;
 use protocol::tree::GROUP;
 use protocol::{Digest, RepositoryName};
 use tokio::sync::watch;
@@ -17,7 +18,7 @@ use tokio::sync::watch;
 use super::source::{SourceError, SourceFuture, WantedContent};
 use super::{DownloadReader, Fetch, FetchError, Inner, download};
 
-/// While clients wait for downloads from other sites, a paced download rests this many times before each range.
+/// While clients wait for downloads from other sites, a paced download rests this many times, and then gets one group.
 const RESTS: usize = 20;
 const REST: Duration = Duration::from_millis(100);
 
@@ -26,9 +27,9 @@ pub trait DownloadPace: Debug + Send + Sync + 'static {
     /// Of two paces that want one blob, the greater one applies.
     fn rank(&self) -> (i32, u64);
 
-    /// Waits until some of the `left` bytes may be requested, and charges them: all, or whole groups. An error pauses the
+    /// Waits until the first bytes of a range may be requested, and charges them: all, or whole groups. An error pauses the
     /// download. It may be dropped while it waits.
-    fn allow(&self, left: u64) -> SourceFuture<'_, u64>;
+    fn allow(&self, range: Range<u64>) -> SourceFuture<'_, u64>;
 
     /// Returns bytes that were allowed and that no site began to send.
     fn give_back(&self, bytes: u64);
@@ -40,7 +41,14 @@ pub trait DownloadPace: Debug + Send + Sync + 'static {
     fn halted(&self) -> Pin<Box<dyn Future<Output = String> + Send + '_>>;
 
     /// The site to ask first.
-    fn preferred(&self) -> Option<NodeKey>;
+    fn preferred(&self) -> Option<NodeKey> {
+        None
+    }
+
+    /// The site that fetches for this site's region.
+    fn region_leader(&self) -> Option<NodeKey> {
+        None
+    }
 }
 
 /// The pace of a download; `None`: full speed.
@@ -54,19 +62,31 @@ pub(super) fn outranks(joining: &CurrentPace, current: &CurrentPace) -> bool {
 /// Bytes that may be requested. Unless they are spent, they go back to the pace.
 pub(super) struct AllowedRange {
     pub(super) length: u64,
-    pub(super) pace: CurrentPace,
+    pace: CurrentPace,
 }
 
 impl AllowedRange {
-    /// A site has begun to send them.
-    pub(super) fn spend(mut self) -> CurrentPace {
-        self.pace.take()
+    /// Gives back the bytes beyond `length`.
+    pub(super) fn shorten(&mut self, length: u64) {
+        drop(Self { length: self.length.saturating_sub(length), pace: self.pace.clone() });
+        self.length = self.length.min(length);
+    }
+
+    /// Notes that some of them have arrived, and that the content is here up to `offset`.
+    pub(super) fn spend(&mut self, digest: &Digest, offset: u64, bytes: u64) {
+        self.length = self.length.saturating_sub(bytes);
+        self.pace.iter().for_each(|pace| pace.arrived(digest, offset, bytes));
+    }
+
+    /// The rest counts as spent.
+    pub(super) const fn forfeit(&mut self) {
+        self.length = 0;
     }
 }
 
 impl Drop for AllowedRange {
     fn drop(&mut self) {
-        if let Some(pace) = &self.pace {
+        if let Some(pace) = self.pace.as_ref().filter(|_| self.length > 0) {
             pace.give_back(self.length);
         }
     }
@@ -81,19 +101,38 @@ impl Throttle {
         Self(Some(pace))
     }
 
-    /// Waits until the next range may be requested. Content of unknown length is charged by whole ranges.
-    pub(super) async fn allow(&self, fetch: &Fetch, left: Option<u64>) -> Result<AllowedRange, SourceError> {
-        let mut paces = self.0.clone();
+    pub(super) fn pace(&self) -> CurrentPace {
+        self.0.as_ref()?.borrow().clone()
+    }
+
+    pub(super) fn class(&self) -> TransferClass {
+        if self.pace().is_some() { TransferClass::Replication } else { TransferClass::Pull }
+    }
+
+    /// Whether a second source would bring nothing.
+    pub(super) fn is_rate_limited(&self) -> bool {
+        self.pace().is_some_and(|pace| (1..u64::MAX).contains(&pace.rank().1))
+    }
+
+    /// Waits until the first bytes of a range may be requested. `size` is that of the content.
+    pub(super) async fn allow(
+        &self,
+        fetch: &Fetch,
+        range: Range<u64>,
+        size: Option<u64>,
+    ) -> Result<AllowedRange, SourceError> {
+        let mut paces = self.0.clone().filter(|_| !range.is_empty());
         while let Some(paces) = &mut paces {
             let Some(pace) = paces.borrow_and_update().clone() else { break };
             let allowed = async {
-                for _ in 0..RESTS {
-                    if left.is_some_and(|left| left <= GROUP as u64) || !fetch.0.has_waiting_clients() {
-                        break;
-                    }
+                let must_yield = || size.is_none_or(|size| size > GROUP as u64) && fetch.0.has_waiting_clients();
+                for _ in (0..RESTS).take_while(|_| must_yield()) {
                     fetch.0.parts.clock.sleep(REST).await;
                 }
-                pace.allow(left.unwrap_or(MAX_RANGE).clamp(1, MAX_RANGE)).await
+                pace.allow(
+                    range.start..if must_yield() { range.end.min(range.start + GROUP as u64) } else { range.end },
+                )
+                .await
             };
             let length = tokio::select! {
                 biased;
@@ -102,7 +141,7 @@ impl Throttle {
             };
             return Ok(AllowedRange { length, pace: Some(pace) });
         }
-        Ok(AllowedRange { length: MAX_RANGE, pace: None })
+        Ok(AllowedRange { length: range.end - range.start, pace: None })
     }
 
     /// Returns when the present pace ends the download in the middle of a range.
@@ -138,7 +177,7 @@ impl Inner {
             return false;
         }
         // The next download of the digest may have begun already.
-        if downloads.get(&key).is_some_and(|running| running.state.same_channel(&tell.subscribe())) {
+        if downloads.get(&key).is_some_and(|running| running.download.state.same_channel(&tell.subscribe())) {
             downloads.remove(&key);
         }
         true
@@ -162,7 +201,7 @@ impl Fetch {
         self.check_region(repository)?;
         let wanted = self.wanted(repository, digest).await?.ok_or(FetchError::Absent)?;
         let pace = watch::Sender::new(Some(pace));
-        let sources = self.throttled_peers(Throttle::following(pace.subscribe())).into_iter().collect();
+        let sources = self.site_sources(Throttle::following(pace.subscribe()), Vec::new());
         DownloadReader::begin(self.join(wanted, sources, pace)).await?.whole().await.map(drop)
     }
 

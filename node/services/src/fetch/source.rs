@@ -2,12 +2,14 @@
 
 use std::fmt::Debug;
 use std::future::Future;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ground::workers::places::Party;
 use protocol::record::ScopeId;
+use protocol::slice::TreeNode;
 use protocol::{ContentRoot, Digest, RepositoryName};
 
 use super::TransferTrail;
@@ -77,11 +79,25 @@ impl Debug for ContentStream {
     }
 }
 
+/// The root of a blob, and the tree nodes from there down to one piece.
+#[derive(Clone, Debug)]
+pub struct Proof {
+    /// The root.
+    pub root: ContentRoot,
+    /// The nodes; none before the first piece.
+    pub path: Vec<TreeNode>,
+}
+
 /// Bytes that come one after the other.
 pub trait Pieces: Send + 'static {
     /// The next ones; `None` when the source has no more. Whoever gives them sees to it that this ends in time. It may be
     /// dropped while it waits, and is then not asked again.
     fn next(&mut self) -> SourceFuture<'_, Option<Bytes>>;
+
+    /// The proof of the last piece, if the source verifies its pieces.
+    fn proof(&self) -> Option<Proof> {
+        None
+    }
 }
 
 /// Somewhere content may come from.
@@ -96,6 +112,21 @@ pub trait ContentSource: Debug + Send + Sync + 'static {
         from: u64,
         trail: &'a TransferTrail,
     ) -> SourceFuture<'a, ContentStream>;
+
+    /// Asks for a part. The stream may begin before it, and go on behind it.
+    fn open_part<'a>(
+        &'a self,
+        wanted: &'a WantedContent,
+        part: Range<u64>,
+        trail: &'a TransferTrail,
+    ) -> SourceFuture<'a, ContentStream> {
+        self.open(wanted, part.start, trail)
+    }
+
+    /// Whether a link broke over which bytes were coming, so that a later attempt may succeed.
+    fn awaits_link(&self) -> bool {
+        false
+    }
 
     /// Whose share the download uses; `None`: that of its project.
     fn party(&self) -> Option<Party> {

@@ -330,8 +330,8 @@ async fn who_knows_the_length_can_follow_before_there_is_anything() {
     let place = place().await;
     let bytes = content(3 * GROUP);
     let source = Scripted::new(bytes.len(), [vec![give(&bytes)]]);
-    let state = place.fetch.join(wanted("a/x", &bytes, 1), sources(&[&source]), watch::Sender::new(None));
-    let follower = DownloadReader::early(state, bytes.len() as u64);
+    let download = place.fetch.join(wanted("a/x", &bytes, 1), sources(&[&source]), watch::Sender::new(None));
+    let follower = DownloadReader::early(download, bytes.len() as u64);
     assert!(follower.file().is_none());
     assert_eq!(read(follower).await.unwrap(), bytes);
 }

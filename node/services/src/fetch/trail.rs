@@ -7,7 +7,7 @@ use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
 use wire::inspect::{ContentOrigin, OriginKind, Transfer, TransferKind, TransferOutcome, TriedSource};
 
-use super::{FetchBasis, SourceError, WantedContent};
+use super::{FetchBasis, SourceError, TrafficLink, WantedContent};
 
 /// Most sources that are remembered of a download.
 const MAX_STEPS: usize = 32;
@@ -61,6 +61,16 @@ pub enum SourceGround {
     Present,
     /// It was lost, and may be back.
     Lost,
+    /// It is behind the same uplink.
+    SameUplink,
+    /// It fetches the blob for the sites behind this uplink.
+    FetchesForUplink,
+    /// It fetches the blob for the sites of this region.
+    FetchesForRegion,
+    /// It is between this site and one that can't be reached.
+    Between,
+    /// A busy source named it.
+    Referred,
     /// It has this place, from 0, among the project's upstreams.
     Upstream(usize),
 }
@@ -74,6 +84,11 @@ impl SourceGround {
             Self::Connected => "It is a neighbour that receives the project".into(),
             Self::Present => "It is online and receives the project".into(),
             Self::Lost => "It receives the project and was offline until recently".into(),
+            Self::SameUplink => "It is behind the same uplink".into(),
+            Self::FetchesForUplink => "It fetches the blob for all sites behind this uplink".into(),
+            Self::FetchesForRegion => "It fetches the image for the sites of this region".into(),
+            Self::Between => "It fetches the blob from a site that this one can't reach".into(),
+            Self::Referred => "It was receiving the blob too, and a busy source named it".into(),
             Self::Upstream(0) => "It is the project's first upstream".into(),
             Self::Upstream(place) => format!("It is upstream number {} of the project", place + 1),
         }
@@ -95,6 +110,12 @@ pub enum SourceReply {
     Lacks,
     /// It has the content and sends it.
     Sends,
+    /// Its upload is full, and it named another site.
+    Busy,
+    /// It does not fetch for this site.
+    Declined,
+    /// It tried to fetch for this site.
+    FoundNoSource,
     /// The tag still names the cached manifest.
     Unchanged,
     /// It can't be asked, or broke off.
@@ -127,7 +148,9 @@ pub(super) struct Step {
     source: Box<str>,
     ground: SourceGround,
     pub(super) reply: SourceReply,
-    pub(super) sent: u64,
+    sent: u64,
+    /// The link of its last bytes.
+    link: Option<TrafficLink>,
 }
 
 /// One download, running or ended.
@@ -153,7 +176,7 @@ impl TransferRecord {
 
     pub(super) fn consider(&mut self, source: &str, ground: SourceGround, reply: SourceReply) {
         if self.steps.len() < MAX_STEPS && self.steps.iter().all(|step| *step.source != *source) {
-            self.steps.push(Step { source: source.into(), ground, reply, sent: 0 });
+            self.steps.push(Step { source: source.into(), ground, reply, sent: 0, link: None });
         }
     }
 
@@ -164,6 +187,22 @@ impl TransferRecord {
         }
         if let Some(at) = at {
             self.steps[at].reply = reply;
+        }
+    }
+
+    pub(super) fn explain(&mut self, source: &str, ground: SourceGround) {
+        self.consider(source, ground, SourceReply::Pending);
+        self.steps.iter_mut().filter(|step| *step.source == *source).for_each(|step| step.ground = ground);
+    }
+
+    /// The source that has sent most counts as the sender, until it fails.
+    pub(super) fn received(&mut self, source: &str, link: TrafficLink, bytes: u64) {
+        let Some(at) = self.steps.iter().position(|step| *step.source == *source) else { return };
+        let step = &mut self.steps[at];
+        (step.sent, step.link, step.reply) = (step.sent + bytes, Some(link), SourceReply::Sends);
+        let sent = step.sent;
+        if self.sender().is_none_or(|sender| sender.sent < sent || matches!(sender.reply, SourceReply::Failed(_))) {
+            self.sender = Some(at);
         }
     }
 
@@ -204,6 +243,7 @@ impl TransferRecord {
             1 => ", and one other source was asked first".into(),
             _ => format!(", and {at} other sources were asked first"),
         };
+        let kind = if matches!(self.steps[at].ground, SourceGround::Upstream(_)) { kind } else { OriginKind::Site };
         let check = if self.is_check() { "; it confirmed the cached copy" } else { "" };
         let reason = format!("{}{before}{check}.", self.steps[at].ground.sentence());
         ContentOrigin { kind, name: Some(self.steps[at].source.to_string()), reason }
@@ -245,6 +285,9 @@ impl TransferRecord {
             SourceReply::Pending if self.end.is_some() => "did not answer in time",
             SourceReply::Pending => "asked, no answer yet",
             SourceReply::Lacks => "does not have it",
+            SourceReply::Busy => "its upload was full, so it named another site",
+            SourceReply::Declined => "does not fetch for this site",
+            SourceReply::FoundNoSource => "found no source either",
             SourceReply::Unchanged => "confirmed that the tag has not changed",
             SourceReply::Failed(cause) => cause,
         };

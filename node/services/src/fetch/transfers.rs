@@ -10,11 +10,15 @@ use std::time::Duration;
 
 use ground::cost::Mutex;
 use protocol::seam::Clock;
+use protocol::transfer::TransferClass;
 use protocol::{Digest, Timestamp};
 use wire::inspect::TransferKind;
 
+use super::traffic::Traffic;
 use super::trail::cut;
-use super::{Fetch, SourceError, SourceGround, SourceReply, TransferRecord, TransferSubject};
+use super::{
+    Fetch, SourceError, SourceGround, SourceReply, TrafficDirection, TrafficLink, TransferRecord, TransferSubject,
+};
 
 /// Most downloads that are remembered: half of them manifests, half blobs.
 pub const MAX_TRANSFERS: usize = 1024;
@@ -23,6 +27,7 @@ pub const MAX_TRANSFERS: usize = 1024;
 pub(super) struct TransferLog {
     clock: Arc<dyn Clock>,
     rings: Mutex<Rings>,
+    pub(super) traffic: Traffic,
 }
 
 /// Downloads by their numbers, each with the monotonic time at which it began.
@@ -49,7 +54,7 @@ impl Rings {
 impl TransferLog {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
         let rings = Rings { manifests: Ring::new(), blobs: Ring::new(), next: 0, since: clock.now() };
-        Arc::new(Self { clock, rings: Mutex::new(rings) })
+        Arc::new(Self { clock, rings: Mutex::new(rings), traffic: Traffic::default() })
     }
 
     fn rings(&self) -> MutexGuard<'_, Rings> {
@@ -70,7 +75,7 @@ impl TransferLog {
                 rings.since = rings.since.max(dropped.at);
             }
         }
-        TransferTrail { log: Arc::clone(self), kind, number }
+        TransferTrail { log: Arc::clone(self), kind, number, is_owner: true }
     }
 
     fn recent(&self, wanted: impl Fn(&TransferSubject) -> bool) -> (Vec<TransferRecord>, Timestamp) {
@@ -95,6 +100,7 @@ pub struct TransferTrail {
     log: Arc<TransferLog>,
     kind: TransferKind,
     number: u64,
+    is_owner: bool,
 }
 
 impl TransferTrail {
@@ -102,6 +108,17 @@ impl TransferTrail {
         if let Some((_, record)) = self.log.rings().of(self.kind).get_mut(&self.number) {
             edit(record);
         }
+    }
+
+    /// A second writer of the entry. Dropping it ends nothing.
+    #[must_use]
+    pub fn handle(&self) -> Self {
+        Self { log: Arc::clone(&self.log), kind: self.kind, number: self.number, is_owner: false }
+    }
+
+    /// Notes that a source is asked for a further reason.
+    pub(super) fn explain(&self, source: &str, ground: SourceGround) {
+        self.edit(|record| record.explain(source, ground));
     }
 
     /// Adds a source behind the others, unless it is there.
@@ -119,13 +136,16 @@ impl TransferTrail {
         self.edit(|record| (record.subject.digest, record.subject.size) = (Some(digest), Some(size)));
     }
 
-    /// Counts bytes for the source that is sending.
-    pub fn received(&self, bytes: u64) {
-        self.edit(|record| record.sender().into_iter().for_each(|step| step.sent += bytes));
+    /// Counts bytes of a source.
+    pub fn received_from(&self, source: &str, link: TrafficLink, class: TransferClass, bytes: u64) {
+        self.edit(|record| record.received(source, link, bytes));
+        self.log.traffic.add(source, (TrafficDirection::Received, link, class), bytes);
     }
 
-    pub(super) fn broke_off(&self, error: &SourceError) {
-        self.edit(|record| record.sender().into_iter().for_each(|step| step.reply = SourceReply::failed(error)));
+    /// Notes the failure of the source that is sending, and returns it.
+    pub(super) fn broke_off(&self, error: SourceError) -> SourceError {
+        self.edit(|record| record.sender().into_iter().for_each(|step| step.reply = SourceReply::failed(&error)));
+        error
     }
 
     pub(super) fn resumes_at(&self, offset: u64) {
@@ -162,7 +182,9 @@ impl TransferTrail {
 
 impl Drop for TransferTrail {
     fn drop(&mut self) {
-        self.end(&Err::<(), _>("the download was cancelled"));
+        if self.is_owner {
+            self.end(&Err::<(), _>("the download was cancelled"));
+        }
     }
 }
 
@@ -213,10 +235,10 @@ mod tests {
             trail.consider(site, ground, SourceReply::NotAsked);
         }
         trail.replied("a", SourceReply::Sends);
-        trail.received(10);
-        trail.broke_off(&SourceError::Broken("reset".into()));
+        trail.received_from("a", TrafficLink::Region, TransferClass::Pull, 10);
+        trail.broke_off(SourceError::Broken("reset".into()));
         trail.replied("b", SourceReply::Sends);
-        trail.received(20);
+        trail.received_from("b", TrafficLink::Region, TransferClass::Pull, 20);
         trail.end(&DONE);
         let shown = log.recent(|_| true).0[0].shown(None);
         let outcomes: Vec<&str> = shown.tried.iter().map(|tried| tried.outcome.as_str()).collect();

@@ -1,14 +1,12 @@
 //! Which blobs may be fetched from other sites: those that a stored manifest or the record of a remote one names. No state.
 
-use std::sync::Arc;
-
 use protocol::identity::NodeKey;
 use protocol::record::value::{BlobClaim, Value};
 use protocol::record::{KindValue as _, ScopeId};
 use protocol::view::Topic;
 use protocol::{ContentRoot, Digest, Manifest, MediaType, Reference, RepositoryName};
 
-use super::{ContentSource, DownloadReader, Fetch, FetchBasis, FetchError, WantedContent};
+use super::{DownloadReader, Fetch, FetchBasis, FetchError, WantedContent};
 use ground::workers::places::Party;
 use storage::meta::MetaError;
 
@@ -207,7 +205,6 @@ impl Fetch {
     /// [`FetchError`].
     pub async fn from_sites(&self, wanted: WantedContent) -> Result<DownloadReader, FetchError> {
         self.check_region(&wanted.repository)?;
-        let sources: Vec<Arc<dyn ContentSource>> = self.peers().into_iter().collect();
-        self.blob(wanted, sources).await
+        self.blob(wanted, self.site_sources(super::paced::Throttle::default(), Vec::new())).await
     }
 }

@@ -4,10 +4,14 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mesh::ports::{BlobInfo, BlobRights, BlobSource, PortFuture};
+use mesh::exchange::PeerBlobRequest;
+use mesh::link::Link;
+use mesh::ports::{BlobArrival, BlobInfo, BlobRights, BlobSource, PortFuture};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
+use protocol::seam::File;
+use protocol::transfer::TransferClass;
 use protocol::tree::{GROUP, outboard_len};
 use protocol::{Digest, RepositoryName};
 
@@ -73,24 +77,28 @@ impl SiteBlobs {
         Ok(false)
     }
 
-    /// Reads inline what is in memory, else on the blocking pool.
     async fn part(&self, open: Option<OpenBlob>, offset: u64, limit: usize) -> io::Result<Bytes> {
         let Some(OpenBlob { file, size }) = open else { return Err(io::ErrorKind::NotFound.into()) };
         let left = usize::try_from(size.saturating_sub(offset)).unwrap_or(usize::MAX);
-        let mut part = vec![0; limit.min(left)];
-        match file.read_cached_at(&mut part, offset) {
-            Ok(read) if read == part.len() => return Ok(part.into()),
-            Ok(_) => {}
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            Err(error) => return Err(error),
-        }
-        let read = self.scope.run_blocking("read for a peer", move || {
-            let read = file.read_full_at(&mut part, offset)?;
-            part.truncate(read);
-            io::Result::Ok(part)
-        });
-        Ok(read.await.map_err(io::Error::other)??.into())
+        read_part(&self.scope, &file, offset, limit.min(left)).await
     }
+}
+
+/// Reads `len` bytes, or up to the end of the file: inline if they are in memory, else on the blocking pool.
+pub(crate) async fn read_part(scope: &TaskScope, file: &Arc<dyn File>, offset: u64, len: usize) -> io::Result<Bytes> {
+    let (mut part, file) = (vec![0; len], Arc::clone(file));
+    match file.read_cached_at(&mut part, offset) {
+        Ok(read) if read == part.len() => return Ok(part.into()),
+        Ok(_) => {}
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+        Err(error) => return Err(error),
+    }
+    let read = scope.run_blocking("read for a peer", move || {
+        let read = file.read_full_at(&mut part, offset)?;
+        part.truncate(read);
+        io::Result::Ok(part)
+    });
+    Ok(read.await.map_err(io::Error::other)??.into())
 }
 
 impl BlobSource for SiteBlobs {
@@ -107,6 +115,19 @@ impl BlobSource for SiteBlobs {
             let row = self.store.meta().held(digest).await.map_err(io::Error::other)?;
             Ok(row.is_some_and(|row| row.quarantined.is_some()))
         })
+    }
+
+    fn arriving<'a>(&'a self, peer: NodeKey, request: &'a PeerBlobRequest) -> PortFuture<'a, BlobArrival> {
+        Box::pin(async move {
+            let Some(exchanges) = self.site.exchanges() else { return Ok(BlobArrival::None) };
+            exchanges.downloads.arriving(peer, request).await
+        })
+    }
+
+    fn sent(&self, link: &Link, class: TransferClass, bytes: u64) {
+        if let Some(exchanges) = self.site.exchanges() {
+            exchanges.downloads.sent(link, class, bytes);
+        }
     }
 
     fn read<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes> {

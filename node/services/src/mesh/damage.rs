@@ -2,7 +2,6 @@
 //!
 //! One frame and no answer. A site of 0.3.0 drops the stream. State: [`DamageChecks`], in memory.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +12,8 @@ use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::seam::Clock;
 use protocol::{Digest, canonical};
-use storage::scrub::Scrub;
-use tokio::sync::{Mutex, Semaphore};
+use storage::recheck::Rechecks;
+use tokio::sync::Semaphore;
 
 use super::blobs::SiteBlobs;
 
@@ -29,8 +28,8 @@ const RECEIVE: Duration = Duration::from_secs(10);
 /// A blob is read at most once in this time, whatever peers report.
 const AGAIN: Duration = Duration::from_secs(600);
 
-/// Most blobs that are checked in that time, and most reports that wait.
-const MAX_CHECKS: usize = 256;
+/// Most reports that wait.
+const MAX_WAITING: usize = 256;
 
 /// Tells the peer of a link that its copy of a blob may be damaged.
 pub(crate) async fn report(link: Link, scope: ScopeId, digest: Digest) {
@@ -44,22 +43,21 @@ pub(crate) async fn report(link: Link, scope: ScopeId, digest: Digest) {
     }
 }
 
-/// Checks the blobs that peers report, one at a time and at the rate of a scrub.
+/// Checks the blobs that peers report.
 #[derive(Debug)]
 pub struct DamageChecks {
     blobs: Arc<SiteBlobs>,
     clock: Arc<dyn Clock>,
-    rate: u64,
     waiting: Semaphore,
-    /// When each blob was last checked. Held during a check.
-    checked: Mutex<BTreeMap<Digest, Duration>>,
+    checks: Arc<Rechecks>,
 }
 
 impl DamageChecks {
     /// `rate` is in bytes a second.
     #[must_use]
     pub fn new(blobs: Arc<SiteBlobs>, clock: Arc<dyn Clock>, rate: u64) -> Arc<Self> {
-        Arc::new(Self { blobs, clock, rate, waiting: Semaphore::new(MAX_CHECKS), checked: Mutex::default() })
+        let checks = Rechecks::new(Arc::clone(&blobs.store), Arc::clone(&clock), blobs.scope.clone(), rate, AGAIN);
+        Arc::new(Self { blobs, clock, waiting: Semaphore::new(MAX_WAITING), checks })
     }
 
     /// Takes a report. The stream ends at once, so the peer learns nothing from it.
@@ -81,23 +79,15 @@ impl DamageChecks {
     }
 
     async fn check(&self, peer: NodeKey, digest: Digest) {
-        let (mut checked, now) = (self.checked.lock().await, self.clock.monotonic());
-        checked.retain(|_, at| now < *at + AGAIN);
-        if checked.len() >= MAX_CHECKS || checked.contains_key(&digest) {
-            return;
-        }
-        checked.insert(digest, now);
-        let SiteBlobs { store, site, scope, .. } = &*self.blobs;
-        let (scrub, site) =
-            (Scrub::new(Arc::clone(store), Arc::clone(&self.clock), scope.clone(), self.rate), site.name_of(&peer));
-        match scrub.check(&digest).await {
-            Ok(found) if found.quarantined + found.missing > 0 => {
-                tracing::warn!(site, %digest, "another site reported a bad piece, and this site's copy is damaged");
+        let site = self.blobs.site.name_of(&peer);
+        match self.checks.check(digest).await {
+            Some(true) => {
+                tracing::warn!(site, %digest, "another site reported a bad piece, and this site's copy is damaged")
             }
-            Ok(_) => {
+            Some(false) => {
                 tracing::warn!(site, %digest, "another site reported a bad piece, but the blob matches its digest")
             }
-            Err(error) => tracing::error!(site, %digest, %error, "a blob that another site reported can't be checked"),
+            None => {}
         }
     }
 }

@@ -4,10 +4,12 @@ use std::fmt;
 use std::io::Error;
 use std::sync::Arc;
 
+use mesh::exchange::PeerBlobRequest;
 use mesh::link::{Exchange, Link};
-use mesh::ports::{PeerTerms, PortFuture, Services};
+use mesh::ports::{BlobArrival, PeerTerms, PortFuture, Services};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
+use protocol::transfer::TransferClass;
 use protocol::{Digest, presence};
 
 use super::accounts::{self, Accounts};
@@ -40,6 +42,15 @@ pub trait PullReports: fmt::Debug + Send + Sync + 'static {
     fn report_pulls(&self, peer: NodeKey, exchange: Exchange) -> PortFuture<'_, ()>;
 }
 
+/// This site's downloads, as a source for other sites.
+pub trait SharedDownloads: fmt::Debug + Send + Sync + 'static {
+    /// See [`mesh::ports::BlobSource::arriving`].
+    fn arriving<'a>(&'a self, peer: NodeKey, request: &'a PeerBlobRequest) -> PortFuture<'a, BlobArrival>;
+
+    /// See [`mesh::ports::BlobSource::sent`].
+    fn sent(&self, link: &Link, class: TransferClass, bytes: u64);
+}
+
 /// See the module.
 pub struct SiteServices {
     /// The site.
@@ -69,6 +80,8 @@ pub struct Exchanges {
     pub keeper: Arc<dyn CopyKeeper>,
     /// What commits tags that peers want.
     pub home: Arc<dyn Home>,
+    /// The downloads that peers follow or order.
+    pub downloads: Arc<dyn SharedDownloads>,
 }
 
 impl fmt::Debug for SiteServices {

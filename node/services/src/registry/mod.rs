@@ -19,11 +19,13 @@ mod conflict_words;
 mod copies;
 mod copy;
 mod copy_plan;
+mod damage;
 mod deleted;
 mod describe;
 pub mod events;
 mod files;
 pub mod findings;
+mod for_sites;
 mod forwarded_changes;
 pub mod governed;
 mod holders;
@@ -207,6 +209,7 @@ pub struct Registry {
     saving_search: Arc<tokio::sync::Mutex<()>>,
     outage: Arc<outage::OutageState>,
     copies: Arc<copies::CopiesState>,
+    damage: Arc<damage::DamageState>,
     pruning: Arc<prune::PruneState>,
     bringing: Arc<bringing::BringingState>,
     adapters: Arc<scanning::adapter::AdapterState>,
@@ -225,6 +228,7 @@ impl Registry {
     /// A registry made of these.
     #[must_use]
     pub fn new(parts: OpenRegistry) -> Self {
+        let damage = Arc::new(damage::DamageState::new(&parts));
         let OpenRegistry {
             store,
             directory,
@@ -262,6 +266,7 @@ impl Registry {
             pull_reports: Arc::new(tokio::sync::Semaphore::new(1)),
             saving_search: Arc::default(),
             copies: Arc::default(),
+            damage,
             pruning: Arc::default(),
             security: Arc::default(),
             outside: Arc::default(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use http::header::{IF_RANGE, RANGE, USER_AGENT};
+use protocol::tree::GROUP;
 use protocol::{Digest, Reference, RepositoryName};
 
 use super::super::Response;
@@ -14,6 +15,7 @@ use super::super::call::Call;
 use super::super::error::Error;
 use super::super::sendfile::CachedPart;
 use super::{bare, is_known, not_modified, ranges, set_digest};
+use crate::fetch::DownloadReader;
 use crate::policy::{DeleteRight, PullRight, PushRight};
 use crate::registry::{BlobError, InternalFault, OpenBlob, ReadableBlob};
 use storage::meta::MetaError;
@@ -21,7 +23,14 @@ use storage::store::StoreError;
 
 pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?;
-    let found = call.registry().read_blob(&permit, digest).await;
+    let mut found = call.registry().read_blob(&permit, digest).await;
+    if matches!(&found, Ok(ReadableBlob::Here(open) | ReadableBlob::Cached(open)) if open.size > GROUP as u64)
+        && call.header(RANGE).is_none()
+        && call.client.address.is_some_and(|client| call.registry().is_repeated_download(client, digest))
+        && Box::pin(call.registry().is_found_damaged(*digest)).await
+    {
+        found = Box::pin(call.registry().read_blob(&permit, digest)).await;
+    }
     if let Err(BlobError::Refused(why)) = &found {
         super::note_refusal(call, &permit, &Reference::Digest(*digest), why);
     }
@@ -42,9 +51,7 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> 
         (ReadableBlob::Coming(follower), []) => {
             body(call, Box::pin(follower.whole()).await.map_err(BlobError::from)?, plan.pieces).await?
         }
-        (ReadableBlob::Coming(follower), _) => {
-            Body::following(follower, plan.pieces, &call.app.blocks, &call.app.parts.scope)
-        }
+        (ReadableBlob::Coming(follower), _) => Box::pin(arriving(call, follower, plan.pieces)).await,
     };
     let mut response = Response::new(body);
     *response.status_mut() = plan.status;
@@ -52,6 +59,16 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> 
     set_digest(&mut response, digest);
     call.app.metrics().blobs_served.inc();
     Ok(response)
+}
+
+/// A small range is fetched ahead of the download. Anything else follows it.
+async fn arriving(call: &Call, follower: DownloadReader, pieces: Vec<Piece>) -> Body {
+    if let [Piece::Part(part)] = pieces.as_slice()
+        && let Some(bytes) = call.registry().read_ahead(&follower, part.start..part.end + 1).await
+    {
+        return Body::full(bytes);
+    }
+    Body::following(follower, pieces, &call.app.blocks, &call.app.parts.scope)
 }
 
 pub(super) fn is_docker(call: &Call) -> bool {

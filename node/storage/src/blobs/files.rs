@@ -233,7 +233,18 @@ impl Inner {
 
     fn quarantine(&self, digest: &Digest) -> Result<bool, BlobStoreError> {
         self.check_health()?;
-        self.set_aside(digest, &self.quarantine.join(format!("{}-{}", digest.algorithm(), digest.hex())))
+        self.set_aside(digest, &self.quarantine_path(digest))
+    }
+
+    fn quarantine_path(&self, digest: &Digest) -> PathBuf {
+        self.quarantine.join(format!("{}-{}", digest.algorithm(), digest.hex()))
+    }
+
+    fn open_if_there(&self, path: &Path) -> io::Result<Option<Arc<dyn protocol::seam::File>>> {
+        match self.fs.open(path, Access::Read) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            opened => opened.map(Some),
+        }
     }
 
     fn revive(&self, digest: &Digest) -> Result<bool, BlobStoreError> {
@@ -346,11 +357,21 @@ impl BlobStore for FileBlobs {
     }
 
     fn open_tree(&self, digest: &Digest) -> Result<Option<OpenBlob>, BlobStoreError> {
-        match self.0.fs.open(&tree_of(&self.0.path(digest)), Access::Read) {
-            Ok(file) => Ok(Some(OpenBlob { size: file.len()?, file })),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        let Some(file) = self.0.open_if_there(&tree_of(&self.0.path(digest)))? else { return Ok(None) };
+        Ok(Some(OpenBlob { size: file.len()?, file }))
+    }
+
+    fn open_damaged(&self, digest: &Digest) -> Result<Option<super::DamagedBlob>, BlobStoreError> {
+        let path = self.0.quarantine_path(digest);
+        let Some(data) = self.0.open_if_there(&path)? else { return Ok(None) };
+        Ok(Some(super::DamagedBlob { data, tree: self.0.open_if_there(&tree_of(&path))? }))
+    }
+
+    fn list_damaged(&self) -> Answer<'_, Vec<Digest>> {
+        let digest = |entry: &DirEntry| entry.name.trim_end_matches(".tree").replacen('-', ":", 1).parse().ok();
+        Box::pin(self.run("list quarantine", move |inner| {
+            Ok(inner.fs.list(&inner.quarantine)?.iter().filter_map(digest).collect())
+        }))
     }
 
     fn remove<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool> {

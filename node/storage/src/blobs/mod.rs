@@ -48,6 +48,15 @@ pub struct OpenBlob {
     pub size: u64,
 }
 
+/// A blob in the quarantine.
+#[derive(Clone, Debug)]
+pub struct DamagedBlob {
+    /// Its bytes.
+    pub data: Arc<dyn File>,
+    /// Its tree, if it has one.
+    pub tree: Option<Arc<dyn File>>,
+}
+
 /// A blob found by [`BlobStore::list`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Listed {
@@ -113,6 +122,19 @@ pub trait BlobStore: Debug + Send + Sync + 'static {
 
     /// Moves damaged bytes aside, where a person can look at them. Returns whether there were any.
     fn quarantine<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool>;
+
+    /// Opens a blob in the quarantine; `None` when there is none, or the engine does not give damaged bytes back.
+    ///
+    /// # Errors
+    /// [`BlobStoreError::Io`] when the disk fails.
+    fn open_damaged(&self, _digest: &Digest) -> Result<Option<DamagedBlob>, BlobStoreError> {
+        Ok(None)
+    }
+
+    /// The blobs of which bytes or a tree are in the quarantine.
+    fn list_damaged(&self) -> Answer<'_, Vec<Digest>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
 
     /// Gives bytes of that digest in the trash, the newest ones, their name back, in place of what has it; when it
     /// returns, the name survives a power cut. Returns whether there were any. They are not looked at: the caller does.

@@ -44,6 +44,8 @@ pub(super) struct Pen {
     offset: u64,
     hinted: u64,
     pace: SyncPace,
+    /// Whether others read along. The tree is then written with the bytes.
+    is_shared: bool,
 }
 
 impl Pen {
@@ -83,6 +85,7 @@ impl Pen {
             offset: 0,
             hinted: 0,
             pace: SyncPace::from(0),
+            is_shared: false,
         }
     }
 
@@ -141,8 +144,14 @@ impl Pen {
     }
 
     /// The file the bytes are in, for others to read along.
-    pub(super) fn data(&self) -> Arc<dyn File> {
+    pub(super) fn share(&mut self) -> Arc<dyn File> {
+        self.is_shared = true;
         Arc::clone(&self.data)
+    }
+
+    /// The file of the tree, once this pen has written to it.
+    pub(super) fn tree_file(&self) -> Option<Arc<dyn File>> {
+        self.tree_file.clone()
     }
 
     /// Takes in the next bytes.
@@ -187,7 +196,7 @@ impl Pen {
             }))
         })?;
         self.offset += bytes.len() as u64;
-        if self.nodes.len() >= NODES {
+        if self.nodes.len() >= NODES || self.is_shared {
             self.write_nodes()?;
         }
         if self.offset - self.hinted >= WRITEBACK {
@@ -216,7 +225,7 @@ impl Pen {
         Ok(())
     }
 
-    fn save(&mut self) -> Result<(), StagingError> {
+    pub(super) fn save(&mut self) -> Result<(), StagingError> {
         self.write_nodes()?;
         let mut record = (*self.saved).clone();
         record.info.offset = self.offset;

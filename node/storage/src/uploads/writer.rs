@@ -122,10 +122,17 @@ impl Writer {
     pub async fn share(&mut self) -> Result<Arc<dyn File>, StagingError> {
         self.settle().await?;
         let desk = std::mem::replace(&mut self.desk, Desk::Gone);
-        let pen = self.home.blocking("open upload", move || desk.pen()).await?;
-        let data = pen.data();
+        let mut pen = self.home.blocking("open upload", move || desk.pen()).await?;
+        let data = pen.share();
         self.desk = Desk::Open(pen);
         Ok(data)
+    }
+
+    /// The outboard of a shared file, directly after [`Writer::flush`]: the nodes of all complete subtrees before the last
+    /// group. `None` until one was written.
+    #[must_use]
+    pub fn shared_tree(&self) -> Option<Arc<dyn File>> {
+        if let Desk::Open(pen) = &self.desk { pen.tree_file() } else { None }
     }
 
     /// Whether everything that was appended is what this digest names. Nothing is durable by that.
@@ -155,6 +162,21 @@ impl Writer {
         }
         self.settle().await?;
         Ok(self.info.offset)
+    }
+
+    /// Makes a checkpoint of all that was appended, and goes on.
+    ///
+    /// # Errors
+    /// What the disk said.
+    pub async fn save(&mut self) -> Result<(), StagingError> {
+        self.flush().await?;
+        let desk = std::mem::replace(&mut self.desk, Desk::Gone);
+        let work = move || {
+            let mut pen = desk.pen()?;
+            pen.save().map(|()| pen)
+        };
+        self.desk = Desk::Open(self.home.blocking("save upload", work).await?);
+        Ok(())
     }
 
     /// The session, with the offset as of now.

@@ -14,11 +14,16 @@ use wire::replication_status::ReplicationState as State;
 use super::PolicyKey;
 use super::meter::PolicyMeter;
 
-/// Images that are fetched at once for the policies of one priority. Each policy may have one in any case.
+/// Images that are fetched at once for the policies of one priority, whatever their size. Each policy may have one in any case.
 const AT_ONCE: usize = 3;
 
-/// The same for all policies.
-const MAX_RUNNING: usize = 24;
+/// Further images are begun until the bytes of so many seconds are in flight, within these bounds.
+const SECONDS_IN_FLIGHT: u64 = 2;
+const MIN_IN_FLIGHT: u64 = 4 << 20;
+const MAX_IN_FLIGHT: u64 = 16 << 20;
+
+/// Most images at once, for all policies.
+const MAX_RUNNING: usize = 48;
 
 /// The pause after an image's first failure. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -27,16 +32,10 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(120);
 /// Between two looks at a full disk.
 const DISK_PAUSE: Duration = Duration::from_secs(10);
 
-/// How long an image waits for another site of the region: this, plus the time for the policy's backlog at the assumed speed.
-const REGION_WAIT: Duration = Duration::from_secs(15);
-const LONGEST_REGION_WAIT: Duration = Duration::from_secs(600);
-const ASSUMED_SPEED: u64 = 2 << 20;
-
 /// The attempts to fetch one image.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Attempts {
     pub(super) is_running: bool,
-    first: Option<Duration>,
     failures: u32,
     pub(super) next: Duration,
     /// What the last one ran into.
@@ -83,6 +82,8 @@ pub(super) struct PolicyWork {
     due_up_to: Timestamp,
     pub(super) stopped_until: Timestamp,
     pub(super) running: usize,
+    /// The missing bytes of the running images when they were taken.
+    running_bytes: u64,
     pub(super) jobs: usize,
     /// When a job was last ordered that has not begun.
     pub(super) ordered: Option<Duration>,
@@ -96,7 +97,7 @@ pub(super) struct Claim {
     pub(super) digest: Digest,
     pub(super) tag: Option<String>,
     pub(super) leader: Option<NodeKey>,
-    pub(super) waits_for_leader: bool,
+    bytes: u64,
     pub(super) is_retry: bool,
     /// For an image that a client pulled, its platforms. It comes without accessories.
     pub(super) pulled_for: Option<BTreeSet<String>>,
@@ -107,16 +108,7 @@ impl Claim {
     /// An image that a client pulled, and that need not be on the board.
     pub(super) fn of_pull(repository: RepositoryName, digest: Digest, platforms: BTreeSet<String>) -> Self {
         let pulled_for = Some(platforms);
-        Self {
-            repository,
-            digest,
-            tag: None,
-            leader: None,
-            waits_for_leader: false,
-            is_retry: false,
-            pulled_for,
-            serial: 0,
-        }
+        Self { repository, digest, tag: None, leader: None, bytes: 0, is_retry: false, pulled_for, serial: 0 }
     }
 }
 
@@ -127,7 +119,6 @@ pub(super) enum Outcome {
     /// The policy may not move bytes now.
     Paused,
     DiskFull,
-    WaitsForRegion,
     Failed(State, String),
 }
 
@@ -155,6 +146,7 @@ impl PolicyWork {
             due_up_to: Timestamp(0),
             stopped_until: Timestamp(0),
             running: 0,
+            running_bytes: 0,
             jobs: 0,
             ordered: None,
             last_attempt_failed: false,
@@ -171,7 +163,6 @@ impl PolicyWork {
         let before = std::mem::replace(&mut self.barrier, self.meter.barrier(now).or(stopped));
         if before.is_some() && self.barrier.is_none() {
             self.retry_now();
-            self.attempts().for_each(|attempts| attempts.first = None);
         }
         let is_scheduled = self.policy().mode == PlacementMode::Scheduled;
         self.due_up_to = if is_scheduled { self.meter.last_start(now) } else { Timestamp(u64::MAX) };
@@ -236,7 +227,7 @@ impl Board {
 
     /// Whether images are left that have neither failed nor found the disk full.
     pub(super) fn has_prospects(&self, key: &PolicyKey) -> bool {
-        let is_hopeful = |image: &Missing| matches!(image.attempts.obstacle, None | Some(State::WaitingForRegion));
+        let is_hopeful = |image: &Missing| image.attempts.obstacle.is_none();
         let work = self.policies.get(key).filter(|work| work.barrier.is_none());
         work.is_some_and(|work| work.due(0).any(|(_, _, image)| is_hopeful(image)))
     }
@@ -248,11 +239,15 @@ impl Board {
 
     fn has_place(&self, work: &PolicyWork) -> bool {
         let policy = work.policy();
-        let running = |counts: &dyn Fn(&PlacementPolicy) -> bool| -> usize {
-            self.policies.values().filter(|other| counts(&other.policy())).map(|other| other.running).sum()
+        let running = |counts: &dyn Fn(&PlacementPolicy) -> bool| {
+            let policies = self.policies.values().filter(|other| counts(&other.policy()));
+            policies.fold((0, 0_u64), |sum, other| (sum.0 + other.running, sum.1.saturating_add(other.running_bytes)))
         };
-        let has_share = policy.rate == 0 && running(&|it| it.priority == policy.priority && it.rate == 0) < AT_ONCE;
-        (work.running == 0 || has_share) && running(&|it| it.priority >= policy.priority) < MAX_RUNNING
+        let (images, bytes) = running(&|it| it.priority == policy.priority && it.rate == 0);
+        let in_flight =
+            work.meter.speed().unwrap_or(0).saturating_mul(SECONDS_IN_FLIGHT).clamp(MIN_IN_FLIGHT, MAX_IN_FLIGHT);
+        let has_share = policy.rate == 0 && (images < AT_ONCE || bytes < in_flight);
+        (work.running == 0 || has_share) && running(&|it| it.priority >= policy.priority).0 < MAX_RUNNING
     }
 
     /// Takes the next image: the newest of those that have met no obstacle, or else the one that has waited longest for
@@ -265,23 +260,20 @@ impl Board {
             (image.attempts.obstacle.is_some().then_some(image.attempts.next), Reverse(image.pushed))
         })?;
         let (repository, digest) = (repository.clone(), *digest);
-        let backlog = work.due(0).fold(0_u64, |sum, (_, _, image)| sum.saturating_add(image.bytes));
-        let speed = Some(work.policy().rate).filter(|rate| *rate > 0).unwrap_or(u64::MAX).min(ASSUMED_SPEED);
-        let patience = REGION_WAIT.saturating_add(Duration::from_secs(backlog / speed)).min(LONGEST_REGION_WAIT);
         let work = self.policies.get_mut(key)?;
         let share = work.shares.get_mut(&repository)?;
-        let Missing { tag, leader, attempts, .. } = share.missing.get_mut(&digest)?;
+        let Missing { tag, leader, attempts, bytes, .. } = share.missing.get_mut(&digest)?;
         attempts.is_running = true;
-        work.running += 1;
-        let waits_for_leader = now < *attempts.first.get_or_insert(now) + patience;
+        (work.running, work.running_bytes) = (work.running + 1, work.running_bytes.saturating_add(*bytes));
         let (tag, leader, is_retry, serial) = (tag.clone(), *leader, attempts.failures > 0, share.serial);
-        Some(Claim { repository, digest, tag, leader, waits_for_leader, is_retry, pulled_for: None, serial })
+        Some(Claim { repository, digest, tag, leader, bytes: *bytes, is_retry, pulled_for: None, serial })
     }
 
     /// Notes how an attempt ended.
     pub(super) fn settle(&mut self, key: &PolicyKey, claim: &Claim, outcome: Outcome, now: Duration, at: Timestamp) {
         let Some(work) = self.policies.get_mut(key) else { return };
-        work.running = work.running.saturating_sub(1);
+        (work.running, work.running_bytes) =
+            (work.running.saturating_sub(1), work.running_bytes.saturating_sub(claim.bytes));
         work.last_attempt_failed = matches!(outcome, Outcome::Failed(..));
         let Some(share) = work.shares.get_mut(&claim.repository) else { return };
         let Some(Missing { attempts, .. }) = share.missing.get_mut(&claim.digest) else { return };
@@ -297,10 +289,6 @@ impl Board {
             Outcome::Whole => (None, Duration::ZERO),
             Outcome::Paused => (None, FIRST_PAUSE),
             Outcome::DiskFull => (Some(State::DiskFull), DISK_PAUSE),
-            Outcome::WaitsForRegion => {
-                let waited = now.saturating_sub(attempts.first.unwrap_or(now));
-                (Some(State::WaitingForRegion), (waited / 4).clamp(FIRST_PAUSE / 4, REGION_WAIT))
-            }
             Outcome::Failed(state, error) => {
                 (attempts.failures, attempts.error) = (attempts.failures.saturating_add(1), Some((at, error)));
                 (Some(state), FIRST_PAUSE.saturating_mul(1 << (attempts.failures - 1).min(10)).min(LONGEST_PAUSE))
@@ -331,7 +319,10 @@ mod tests {
             let image = |at: &u8| {
                 let (pushed, attempts) = (Timestamp((*at).into()), Attempts::default());
                 let tag = Some(at.to_string());
-                (Digest::sha256(&[*at]), Missing { tag, pushed, bytes: 1, since: pushed, leader: None, attempts })
+                (
+                    Digest::sha256(&[*at]),
+                    Missing { tag, pushed, bytes: MIN_IN_FLIGHT, since: pushed, leader: None, attempts },
+                )
             };
             let (held, missing) = (BTreeSet::new(), pushed.iter().map(image).collect());
             shares

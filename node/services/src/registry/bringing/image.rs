@@ -6,10 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::join_all;
 use ground::cost::Mutex;
 use protocol::Digest;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
+use protocol::transfer::SMALL_BLOB;
 use tokio::sync::watch;
 use wire::replication_status::ReplicationState as State;
 
@@ -18,7 +20,6 @@ use super::locked;
 use super::meter::{Allowance, PolicyMeter};
 use crate::fetch::{DownloadPace, FetchError, SourceError, SourceFuture};
 use crate::registry::Registry;
-use crate::registry::holders::has_parts;
 use crate::registry::placement::ImagePart;
 
 /// How often the parts of an image are listed in one attempt. Each level of nested indexes takes a round.
@@ -27,8 +28,9 @@ const ROUNDS: usize = 16;
 /// The longest sleep of a download that waits: the policy may change meanwhile.
 const NAP: Duration = Duration::from_millis(200);
 
-/// How long the site that fetches first may take to say what it has.
-const ANSWER: Duration = Duration::from_secs(2);
+/// Large parts of an image that are fetched at once, and the same with the small ones.
+const LARGE_AT_ONCE: usize = 3;
+const AT_ONCE: usize = 8;
 
 /// The pace of the downloads of one image.
 #[derive(Debug)]
@@ -42,13 +44,13 @@ pub(super) struct ImagePace {
     halt: watch::Sender<Option<&'static str>>,
     /// Why it refused a range.
     refusal: OnceLock<Outcome>,
-    source: OnceLock<NodeKey>,
+    leader: OnceLock<NodeKey>,
 }
 
 impl ImagePace {
     pub(super) fn new(registry: Registry, meter: Arc<PolicyMeter>) -> Arc<Self> {
-        let (rests, bytes, halt, refusal, source) = Default::default();
-        Arc::new(Self { registry, meter, rests, bytes, halt, refusal, source })
+        let (rests, bytes, halt, refusal, leader) = Default::default();
+        Arc::new(Self { registry, meter, rests, bytes, halt, refusal, leader })
     }
 
     /// Ends the downloads now. What has arrived stays.
@@ -67,6 +69,8 @@ impl ImagePace {
         loop {
             if let Some(why) = *self.halt.borrow() {
                 return Err(self.refuse(Outcome::Paused, why));
+            } else if let Some((state, _)) = self.meter.barrier(clock.now()) {
+                return Err(self.refuse(Outcome::Paused, state.words()));
             } else if upkeep.parts.room.spare() == 0 {
                 return Err(self.refuse(Outcome::DiskFull, State::DiskFull.words()));
             }
@@ -89,8 +93,8 @@ impl DownloadPace for ImagePace {
         (policy.priority, if policy.rate == 0 { u64::MAX } else { policy.rate })
     }
 
-    fn allow(&self, left: u64) -> SourceFuture<'_, u64> {
-        Box::pin(self.next_range(left))
+    fn allow(&self, range: std::ops::Range<u64>) -> SourceFuture<'_, u64> {
+        Box::pin(self.next_range(range.end - range.start))
     }
 
     fn give_back(&self, bytes: u64) {
@@ -113,8 +117,8 @@ impl DownloadPace for ImagePace {
         })
     }
 
-    fn preferred(&self) -> Option<NodeKey> {
-        self.source.get().copied()
+    fn region_leader(&self) -> Option<NodeKey> {
+        self.leader.get().copied()
     }
 }
 
@@ -145,19 +149,23 @@ impl Registry {
                 return warning.map_or(Outcome::Whole, |warning| Outcome::Failed(State::NoPlatform, warning));
             } else if self.bytes_to_go(missing.iter().map(|it| (it.digest, it.size))) > self.upkeep.parts.room.spare() {
                 return Outcome::DiskFull;
-            } else if round == 0 && self.waits_for_region(claim, &missing, pace).await {
-                return Outcome::WaitsForRegion;
+            } else if round == 0
+                && let Some(leader) = self.region_leader(claim).await
+            {
+                pace.leader.get_or_init(|| leader);
             }
             let (mut manifests, blobs): (VecDeque<_>, VecDeque<_>) = missing.into_iter().partition(|it| it.is_manifest);
             if manifests.iter().any(|part| !part.is_accessory) {
                 manifests.retain(|part| !part.is_accessory);
             }
             let is_last = error.is_some() || manifests.is_empty();
-            let parts = Mutex::new(if is_last { blobs } else { manifests });
-            // One stream is enough to fill a rate.
-            let more = || async { if policy.rate == 0 { self.fetch_parts(claim, &parts, pace).await } else { None } };
-            let (one, two, three) = tokio::join!(self.fetch_parts(claim, &parts, pace), more(), more());
-            error = error.or(one).or(two).or(three);
+            let parts = if is_last { blobs } else { manifests };
+            let small = parts.iter().filter(|part| part.size <= SMALL_BLOB).count();
+            // One download is enough to fill a rate.
+            let (at_once, parts) =
+                (if policy.rate == 0 { AT_ONCE.min(LARGE_AT_ONCE + small) } else { 1 }, Mutex::new(parts));
+            let errors = join_all((0..at_once).map(|_| self.fetch_parts(claim, &parts, pace))).await;
+            error = error.or(errors.into_iter().flatten().next());
             match (&error, pace.refusal.get()) {
                 (Some(_), Some(refusal)) => return refusal.clone(),
                 (Some(error), None) if is_last => return failed(error),
@@ -191,30 +199,15 @@ impl Registry {
         }
     }
 
-    /// Whether the image was pushed in another region, and the site that brings it into this one answers and lacks it still.
-    async fn waits_for_region(&self, claim: &Claim, missing: &[ImagePart], pace: &ImagePace) -> bool {
-        let (Some(leader), Some(member)) = (claim.leader, self.mesh.member()) else { return false };
-        let Some(scope) = self.directory.read(|book| Some(book.project(&claim.repository.project())?.scope)) else {
-            return false;
-        };
-        let roster = self.mesh.records().present();
+    /// The site that brings an image into this region, if it was pushed in another one and that site is not lost.
+    async fn region_leader(&self, claim: &Claim) -> Option<NodeKey> {
+        let (leader, roster) = (claim.leader?, self.mesh.records().present());
         let region = |site: &NodeKey| roster.place(site).map(|place| place.region);
         let pushers = self.fetch.pushers(&claim.repository, &claim.digest).await.unwrap_or_default();
         if pushers.iter().any(|site| region(site) == region(&leader)) {
-            return false;
+            return None;
         }
-        let is_lost =
-            |picture: mesh::member::MeshSnapshot| picture.sites.iter().any(|it| it.key == leader && it.is_lost);
-        if member.picture().await.is_none_or(is_lost) {
-            return false;
-        }
-        let digests: Vec<Digest> = missing.iter().map(|part| part.digest).collect();
-        let had = tokio::select! {
-            had = Box::pin(has_parts(member, leader, scope, &digests)) => had,
-            () = self.clock.sleep(ANSWER) => None,
-        };
-        let Some(had) = had else { return false };
-        pace.source.get_or_init(|| leader);
-        claim.waits_for_leader && had.contains(&false)
+        let picture = self.mesh.member()?.picture().await?;
+        picture.sites.iter().any(|site| site.key == leader && !site.is_lost).then_some(leader)
     }
 }

@@ -14,6 +14,7 @@ use super::PolicyKey;
 use super::board::{Claim, Outcome};
 use super::image::ImagePace;
 use super::meter::PolicyMeter;
+use crate::fetch::DownloadPace;
 use crate::registry::Registry;
 
 /// Between two checks that the window is still open.
@@ -52,8 +53,13 @@ impl Registry {
             Outcome::Whole | Outcome::Failed(State::NoPlatform, _) => Ok(()),
             Outcome::Failed(state, _) => Err(state.words().into()),
             Outcome::DiskFull => Err(State::DiskFull.words().into()),
-            Outcome::Paused | Outcome::WaitsForRegion => Err(barrier().unwrap_or(State::BudgetUsed).words().into()),
+            Outcome::Paused => Err(barrier().unwrap_or(State::BudgetUsed).words().into()),
         }
+    }
+
+    /// The pace for a blob of a repository that nobody waits for at this site; `None` while its policies let no bytes move.
+    pub(in crate::registry) async fn background_pace(&self, name: &RepositoryName) -> Option<Arc<dyn DownloadPace>> {
+        Some(ImagePace::new(self.clone(), self.meter_for(name).await.ok()?.1))
     }
 
     /// The meter of the covering policy with the highest priority that may move bytes now, or else the reason to wait.

@@ -241,7 +241,7 @@ impl<'a> Run<'a> {
             Outcome::Paused | Outcome::DiskFull if bytes > 0 => {
                 self.job.log(format!("{image}: paused after {bytes} bytes"))
             }
-            Outcome::Failed(..) | Outcome::Paused | Outcome::DiskFull | Outcome::WaitsForRegion => {}
+            Outcome::Failed(..) | Outcome::Paused | Outcome::DiskFull => {}
         }
         self.registry.board().settle(&self.key, &claim, outcome, self.registry.clock.monotonic(), self.registry.now());
     }

@@ -113,7 +113,6 @@ impl Board {
         let is_moving = work.meter.is_moving();
         let obstacle = |it: &Missing| it.attempts.obstacle.filter(|_| !(it.attempts.is_running && is_moving));
         match due.map(|image| (obstacle(image), image.attempts.next)).min() {
-            Some((Some(State::WaitingForRegion), _)) => (State::WaitingForRegion, None),
             Some((Some(obstacle), next)) => (obstacle, next.checked_sub(now).map(|wait| at.plus(wait))),
             Some((None, _)) | None if self.is_outranked(work) => (State::Queued, None),
             Some((None, _)) | None => (State::Copying, None),

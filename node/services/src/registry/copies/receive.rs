@@ -30,8 +30,8 @@ impl DownloadPace for HandOverPace {
         (i32::MAX, u64::MAX)
     }
 
-    fn allow(&self, left: u64) -> SourceFuture<'_, u64> {
-        Box::pin(std::future::ready(Ok(left)))
+    fn allow(&self, range: std::ops::Range<u64>) -> SourceFuture<'_, u64> {
+        Box::pin(std::future::ready(Ok(range.end - range.start)))
     }
 
     fn give_back(&self, _: u64) {}

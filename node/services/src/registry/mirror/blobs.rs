@@ -117,7 +117,8 @@ impl Mirror {
             Arc::new(FromUpstream { mirror, upstream, rank, repository, share, party: place.party })
                 as Arc<dyn ContentSource>
         };
-        let begun = self.0.parts.fetch.blob(wanted, place.upstreams.iter().enumerate().map(source).collect()).await;
+        let sources = self.0.parts.fetch.neighbours().into_iter().chain(place.upstreams.iter().enumerate().map(source));
+        let begun = self.0.parts.fetch.blob(wanted, sources.collect()).await;
         let follower = begun.map_err(|error| failed(error, place))?;
         let size = follower.size();
         if !place.is_look {

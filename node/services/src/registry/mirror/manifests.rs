@@ -11,8 +11,9 @@ use wire::inspect::{OriginKind, TransferKind};
 use super::shelf::{Crowded, Whose};
 use super::verified::Read;
 use super::{Inner, Mirror, MirrorError, ProxiedRepository};
-use crate::fetch::{SourceGround, SourceReply, TransferSubject, TransferTrail};
+use crate::fetch::{SourceGround, SourceReply, TrafficLink, TransferSubject, TransferTrail};
 use crate::proxy::{ManifestAnswer, UpstreamClient, UpstreamError, VerifiedManifest};
+use protocol::transfer::TransferClass;
 use storage::meta::StoredManifest;
 use storage::store::StoreError;
 
@@ -257,7 +258,12 @@ impl Inner {
                 Ok(Some(Said::Here(here))) => {
                     trail.replied(&upstream.name, SourceReply::Sends);
                     trail.identify(here.digest, here.bytes.len() as u64);
-                    trail.received(here.bytes.len() as u64);
+                    trail.received_from(
+                        &upstream.name,
+                        TrafficLink::Upstream,
+                        TransferClass::Pull,
+                        here.bytes.len() as u64,
+                    );
                     return trail.ended(Ok(self.keep(place, reference, here).await));
                 }
                 Ok(None) => trail.replied(&upstream.name, SourceReply::Lacks),

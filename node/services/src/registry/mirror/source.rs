@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::seam::Clock;
+use protocol::transfer::TransferClass;
 
 use super::Inner;
 use super::shares::{Share, Turn};
 use crate::directory::UpstreamEntry;
 use crate::fetch::{
-    ContentSource, ContentStream, Pieces, SourceError, SourceFuture, SourceGround, SourceReply, TransferTrail,
-    WantedContent,
+    ContentSource, ContentStream, Pieces, SourceError, SourceFuture, SourceGround, SourceReply, TrafficLink,
+    TransferTrail, WantedContent,
 };
 use crate::proxy::{RemoteName, UpstreamBlobStream, UpstreamError};
 use ground::workers::places::Party;
@@ -36,6 +37,8 @@ struct Coming {
     /// When the next bytes may be taken.
     due: Duration,
     _turn: Turn,
+    upstream: String,
+    trail: TransferTrail,
 }
 
 fn failed(error: &UpstreamError) -> SourceError {
@@ -47,7 +50,12 @@ fn failed(error: &UpstreamError) -> SourceError {
 }
 
 impl FromUpstream {
-    async fn ask(&self, wanted: &WantedContent, from: u64) -> Result<ContentStream, SourceError> {
+    async fn ask(
+        &self,
+        wanted: &WantedContent,
+        from: u64,
+        trail: &TransferTrail,
+    ) -> Result<ContentStream, SourceError> {
         let clock = Arc::clone(&self.mirror.parts.clock);
         let turn = self.share.turn(&*clock, self.party).await?;
         let client = self.mirror.client(&self.upstream, self.party).await.map_err(|error| failed(&error))?;
@@ -59,7 +67,15 @@ impl FromUpstream {
         Ok(ContentStream {
             size,
             at,
-            pieces: Box::new(Coming { incoming, clock, share, due: Duration::ZERO, _turn: turn }),
+            pieces: Box::new(Coming {
+                incoming,
+                clock,
+                share,
+                due: Duration::ZERO,
+                _turn: turn,
+                upstream: self.upstream.name.clone(),
+                trail: trail.handle(),
+            }),
         })
     }
 }
@@ -77,7 +93,7 @@ impl ContentSource for FromUpstream {
     ) -> SourceFuture<'a, ContentStream> {
         Box::pin(async move {
             trail.replied(&self.upstream.name, SourceReply::Pending);
-            let answer = self.ask(wanted, from).await;
+            let answer = self.ask(wanted, from, trail).await;
             trail.replied(&self.upstream.name, SourceReply::of(&answer));
             answer
         })
@@ -88,7 +104,7 @@ impl ContentSource for FromUpstream {
     }
 
     fn misled(&self, wanted: &WantedContent) {
-        tracing::warn!(upstream = self.upstream.name, digest = %wanted.digest, "an upstream sent the wrong blob");
+        tracing::warn!(upstream = self.upstream.name, digest = %wanted.digest, "a blob of an upstream does not match its digest");
     }
 }
 
@@ -101,7 +117,9 @@ impl Pieces for Coming {
             }
             let bytes = self.incoming.next().await.map_err(|error| failed(&error))?;
             let now = self.clock.monotonic();
-            self.due = now + self.share.take(now, bytes.as_ref().map_or(0, Bytes::len));
+            let len = bytes.as_ref().map_or(0, Bytes::len);
+            self.due = now + self.share.take(now, len);
+            self.trail.received_from(&self.upstream, TrafficLink::Upstream, TransferClass::Pull, len as u64);
             Ok(bytes)
         })
     }

@@ -1,0 +1,54 @@
+//! The upload of this site as a whole: drives [`UploadSlots`] with the bytes that its links have delivered.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use protocol::transfer::{Referral, SlotRequest, UploadSlots};
+
+use crate::link::{Link, WeakLink};
+
+/// See the module.
+pub(super) struct Uploads(Mutex<State>);
+
+struct State {
+    slots: UploadSlots,
+    /// The open links that have carried blobs, each with its count of delivered bytes at the last reading.
+    links: Vec<(WeakLink, u64)>,
+    delivered: u64,
+}
+
+impl Uploads {
+    pub(super) fn new(seed: [u8; 32]) -> Self {
+        Self(Mutex::new(State { slots: UploadSlots::new(seed), links: Vec::new(), delivered: 0 }))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// See [`UploadSlots::upload`].
+    pub(super) fn rate(&self) -> u64 {
+        self.state().slots.upload()
+    }
+
+    /// See [`UploadSlots::admit`].
+    pub(super) fn admit(&self, link: &Link, request: &SlotRequest) -> Option<Referral> {
+        let State { slots, links, delivered } = &mut *self.state();
+        if !links.iter().any(|(known, _)| known.is(link)) {
+            links.retain(|(known, _)| known.is_open());
+            links.push((link.loose(), link.delivered()));
+        }
+        slots.admit(request, link.clock().monotonic(), || {
+            for (link, before) in links.iter_mut().filter_map(|(link, before)| Some((link.open_link()?, before))) {
+                let now = link.delivered();
+                *delivered += now.saturating_sub(std::mem::replace(before, now));
+            }
+            *delivered
+        })
+    }
+}
+
+impl std::fmt::Debug for Uploads {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Uploads")
+    }
+}

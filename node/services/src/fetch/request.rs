@@ -1,0 +1,185 @@
+//! Requests to one site: the link to it, the detection of a dead link, and the blame for bad answers.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use ground::cost::Mutex;
+use mesh::exchange::{self, PeerBlobAnswer, PeerBlobError, PeerBlobRequest, Supply};
+use mesh::link::{Link, LinkTransport};
+use mesh::member::MeshMember;
+use protocol::identity::NodeKey;
+
+use super::{Fetch, SourceError};
+use crate::mesh::damage;
+
+/// The longest time for a link to a site, with an introduction or a relay.
+const REACH: Duration = Duration::from_secs(6);
+
+/// The silence after which a link is dialled anew, if that is more than four round trips. A source that waits for data
+/// itself answers sooner.
+const SILENCE: Duration = Duration::from_secs(3);
+
+/// The time between two looks at a link.
+const LOOK: Duration = Duration::from_millis(250);
+
+/// The longest time for the report of a damaged blob.
+const REPORT: Duration = Duration::from_secs(20);
+
+/// The failure of a request.
+#[derive(Clone, Debug)]
+pub(super) enum RequestError {
+    /// The link has died, and there is a new one.
+    Relinked,
+    /// The site can't be reached.
+    Unreachable(String),
+    /// The site has answered badly. The flag says whether that has made it or its copy a suspect.
+    Fault(PeerBlobError, bool),
+}
+
+impl From<RequestError> for SourceError {
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::Relinked => Self::Unreachable("the link to a site keeps breaking".into()),
+            RequestError::Unreachable(why) => Self::Unreachable(why),
+            RequestError::Fault(fault, _) => Self::Broken(fault.to_string()),
+        }
+    }
+}
+
+/// A site that is asked for one blob.
+#[derive(Debug)]
+pub(super) struct PeerSource {
+    fetch: Fetch,
+    member: Arc<MeshMember>,
+    pub(super) site: NodeKey,
+    pub(super) name: String,
+    /// The copies that it is asked for.
+    pub(super) supply: Supply,
+    link: Mutex<Option<Link>>,
+    /// New links since the last answer. Each doubles the patience, since the site may merely be slow.
+    redials: AtomicU32,
+}
+
+impl PeerSource {
+    pub(super) fn new(fetch: &Fetch, member: &Arc<MeshMember>, site: NodeKey, supply: Supply) -> Arc<Self> {
+        let (name, link, redials) = (fetch.0.parts.site.name_of(&site), Mutex::default(), AtomicU32::default());
+        Arc::new(Self { fetch: fetch.clone(), member: Arc::clone(member), site, name, supply, link, redials })
+    }
+
+    /// The link that is in use, if there is one.
+    pub(super) fn link(&self) -> Option<Link> {
+        self.link.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Whether that link is a circuit through a third site.
+    pub(super) fn is_relayed(&self) -> bool {
+        self.link().is_some_and(|link| link.path() == LinkTransport::Relay)
+    }
+
+    async fn dial(&self) -> Result<Link, RequestError> {
+        let reached = tokio::select! {
+            reached = self.member.link(self.site) => reached.map_err(|why| why.to_string()),
+            () = self.fetch.0.parts.clock.sleep(REACH) => Err("it does not answer".into()),
+        };
+        reached.map_err(|why| RequestError::Unreachable(format!("{} can't be reached: {why}", self.name)))
+    }
+
+    /// An open link to the site.
+    pub(super) async fn connect(&self) -> Result<Link, RequestError> {
+        if let Some(link) = self.link().filter(|link| link.end().is_none()) {
+            return Ok(link);
+        }
+        let link = self.dial().await?;
+        Ok(self.link.lock().unwrap_or_else(PoisonError::into_inner).insert(link).clone())
+    }
+
+    /// Returns once a link has been silent for too long, and a dial beside it has brought another one or has failed.
+    async fn silence(&self, link: &Link) -> RequestError {
+        let clock = &self.fetch.0.parts.clock;
+        let mut heard = (clock.monotonic(), None);
+        loop {
+            clock.sleep(LOOK).await;
+            let (now, received) = (clock.monotonic(), Some(link.received()));
+            let patience = SILENCE.max(4 * link.round_trip()) * (1 << self.redials.load(Ordering::Relaxed).min(3));
+            if received != heard.1 {
+                heard = (now, received);
+            } else if now > heard.0 + patience {
+                self.member.doubt(link);
+                match self.dial().await {
+                    _ if Some(link.received()) != received => {}
+                    Ok(same) if same.is(link) => heard.0 = clock.monotonic(),
+                    Ok(new) => {
+                        let old = self.link.lock().unwrap_or_else(PoisonError::into_inner).replace(new);
+                        self.redials.fetch_add(old.is_some_and(|old| old.is(link)).into(), Ordering::Relaxed);
+                        return RequestError::Relinked;
+                    }
+                    Err(error) => return error,
+                }
+            }
+        }
+    }
+
+    /// Runs an exchange of `request` on a link, for as long as that is alive.
+    pub(super) async fn watch<T>(
+        &self,
+        link: &Link,
+        request: &PeerBlobRequest,
+        exchange: impl Future<Output = Result<T, PeerBlobError>>,
+    ) -> Result<T, RequestError> {
+        let outcome = tokio::select! {
+            biased;
+            outcome = exchange => outcome,
+            error = Box::pin(self.silence(link)) => return Err(error),
+        };
+        match outcome {
+            Ok(value) => {
+                self.redials.store(0, Ordering::Relaxed);
+                Ok(value)
+            }
+            Err(fault) if link.end().is_some() && !fault.is_lie() => {
+                if self.link().is_some_and(|known| known.is(link)) && self.redials.fetch_add(1, Ordering::Relaxed) > 8 {
+                    return Err(RequestError::Unreachable(format!("the link to {} keeps breaking", self.name)));
+                }
+                self.connect().await?;
+                Err(RequestError::Relinked)
+            }
+            Err(fault) => Err(RequestError::Fault(fault, self.blame(link, request, &fault))),
+        }
+    }
+
+    /// Sends a request, once more if the link has died.
+    pub(super) async fn ask(&self, request: &PeerBlobRequest) -> Result<(Link, PeerBlobAnswer), RequestError> {
+        let mut request = request.clone();
+        request.terms.supply = self.supply.clone();
+        loop {
+            let link = self.connect().await?;
+            match self.watch(&link, &request, exchange::ask(&link, &request)).await {
+                Err(RequestError::Relinked) if self.redials.load(Ordering::Relaxed) <= 3 => {}
+                answer => return Ok((link, answer?)),
+            }
+        }
+    }
+
+    /// Returns whether a fault has made the site or its copy a suspect.
+    fn blame(&self, link: &Link, request: &PeerBlobRequest, fault: &PeerBlobError) -> bool {
+        let (inner, digest, is_bad_copy) = (&self.fetch.0, request.digest, matches!(fault, PeerBlobError::Piece(_)));
+        // The expected size comes from a manifest, whose author can write any number.
+        let is_new = fault.is_lie()
+            && !matches!(fault, PeerBlobError::Size { .. })
+            && inner.suspects.add(self.site, is_bad_copy.then_some(digest), inner.parts.clock.monotonic());
+        if is_new {
+            tracing::warn!(site = self.name, %digest, %fault, "a site sent invalid data, and is asked last for a while");
+        }
+        if is_new && is_bad_copy {
+            let (report, late) = (damage::report(link.clone(), request.scope, digest), inner.parts.clock.sleep(REPORT));
+            inner.parts.scope.spawn("report of a damaged blob", async move {
+                tokio::select! {
+                    () = report => {}
+                    () = late => {}
+                }
+            });
+        }
+        is_new
+    }
+}

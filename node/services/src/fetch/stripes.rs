@@ -1,0 +1,377 @@
+//! The bytes of a blob from its sources: carries out the requests of a [`RangeScheduler`], and puts their pieces in order.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ground::workers::places::WorkSlot;
+use mesh::exchange::{BlobOffer, PeerBlobAnswer, PeerBlobError, PeerBlobRequest, PeerBlobStream, Piece, Supply};
+use mesh::link::Link;
+use protocol::ContentRoot;
+use protocol::identity::NodeKey;
+use protocol::seam::Sleep;
+use protocol::slice::TreeNode;
+use protocol::transfer::{RangeEnd, RangeRequest, RangeScheduler, Referral};
+use protocol::tree::GROUP;
+use tokio::sync::{mpsc, oneshot};
+
+use super::helpers::AwaitedHelper;
+use super::paced::AllowedRange;
+use super::peers::{FirstRange, Found, Peers, Search};
+use super::request::{PeerSource, RequestError};
+use super::search::Answer;
+use super::source::{Pieces, Proof, SourceError, SourceFuture, WantedContent};
+use super::{FetchBasis, SourceGround, SourceReply, TrafficLink, TransferTrail};
+
+/// The time between two looks at the clock.
+const TICK: Duration = Duration::from_millis(100);
+
+/// Pieces that wait between the links and the scheduler.
+const EVENTS: usize = 8;
+
+/// The time after which further holders are asked, the time until that is repeated, and their number.
+const RECRUIT_AFTER: Duration = Duration::from_millis(300);
+const RECRUIT_AGAIN: Duration = Duration::from_secs(30);
+const RECRUITS: usize = 6;
+
+/// The time without data after which a source that is waiting for the blob itself is given up.
+const STARVED: Duration = Duration::from_secs(20);
+
+/// How often a range may overrun the time for a piece while its link is busy with earlier ones.
+const QUEUED_TIMEOUTS: u32 = 10;
+
+enum Event {
+    Answered(BlobOffer),
+    Piece(Piece, Vec<TreeNode>),
+    Ended(Result<Outcome, RequestError>),
+}
+
+/// The end of a request that was answered properly.
+enum Outcome {
+    Served,
+    Busy(BlobOffer, Referral),
+    Lacks,
+}
+
+/// A request in flight. Dropping it ends its task.
+struct Running {
+    source: Arc<PeerSource>,
+    allowed: Option<AllowedRange>,
+    offer: Option<BlobOffer>,
+    has_data: bool,
+    _cancel: oneshot::Sender<()>,
+}
+
+type Allowance = Pin<Box<dyn Future<Output = Result<AllowedRange, SourceError>> + Send>>;
+
+/// See the module.
+pub(super) struct Stripes {
+    peers: Peers,
+    wanted: WantedContent,
+    trail: TransferTrail,
+    /// The part that all requests share.
+    request: PeerBlobRequest,
+    /// The root of all pieces; `None` for an upstream's blob, whose source may not know it yet.
+    root: Option<ContentRoot>,
+    scheduler: RangeScheduler,
+    sources: BTreeMap<NodeKey, Arc<PeerSource>>,
+    running: BTreeMap<u64, Running>,
+    /// Pieces that have arrived, by their offsets, with their proofs.
+    ready: BTreeMap<u64, (Bytes, Vec<TreeNode>)>,
+    /// The offset of the next piece to return, and the end.
+    at: u64,
+    end: u64,
+    /// The proof of the last piece returned.
+    path: Vec<TreeNode>,
+    events: (mpsc::Sender<(u64, Event)>, mpsc::Receiver<(u64, Event)>),
+    recruits: (mpsc::Sender<Answer>, mpsc::Receiver<Answer>),
+    /// Sites that may have the blob too, and the time at which they are asked.
+    others: (Vec<NodeKey>, Duration),
+    /// The wait for the pace, and its refusal.
+    allowance: Option<Allowance>,
+    paused: Option<SourceError>,
+    last_error: Option<SourceError>,
+    tick: Sleep,
+    _place: Option<WorkSlot>,
+    helper: Option<AwaitedHelper>,
+}
+
+impl Stripes {
+    /// A transfer up to `end`. `allowed` pays for the first range.
+    pub(super) fn new(peers: &Peers, search: Search<'_>, end: u64, found: Found, allowed: AllowedRange) -> Self {
+        let (Found { source, offer, first, mut others, place, helper }, now) = (found, peers.now());
+        let (Search { wanted, request, trail, .. }, fetch) = (search, &peers.fetch);
+        let root = offer.root.filter(|_| !matches!(wanted.ground, FetchBasis::Upstream(_)));
+        // Further sources must not be dearer than the first.
+        let link = fetch.link_to(&source.site);
+        others.retain(|site| fetch.link_to(site) <= link && !fetch.is_metered(site) && peers.may_ask(site, wanted));
+        others.truncate(if peers.throttle.is_rate_limited() { 0 } else { RECRUITS });
+        let at = request.offset.min(end);
+        let mut stripes = Self {
+            peers: peers.clone(),
+            wanted: wanted.clone(),
+            trail: trail.handle(),
+            request: PeerBlobRequest { size: Some(offer.size), root, ..request },
+            root,
+            scheduler: RangeScheduler::new(at..end, now),
+            sources: BTreeMap::from([(source.site, Arc::clone(&source))]),
+            running: BTreeMap::new(),
+            ready: BTreeMap::new(),
+            at,
+            end,
+            path: Vec::new(),
+            events: mpsc::channel(EVENTS),
+            recruits: mpsc::channel(RECRUITS),
+            others: (others, now + RECRUIT_AFTER),
+            allowance: None,
+            paused: None,
+            last_error: None,
+            tick: fetch.0.parts.clock.sleep(TICK),
+            _place: place,
+            helper,
+        };
+        stripes.scheduler.add_source(source.site, now);
+        if let Some(FirstRange { asked, answer }) = first.filter(|_| at < end) {
+            let request = stripes.scheduler.assign(source.site, allowed.length, asked);
+            match answer {
+                Ok(stream) => stripes.launch(&request, Some(allowed), Some(stream)),
+                Err(referral) => {
+                    stripes.scheduler.ended(request.id, RangeEnd::Referred(referral, offer.available), now)
+                }
+            }
+        }
+        stripes
+    }
+
+    /// The source for a request. A site that is not known was named by a busy one, and is checked like any input.
+    fn source(&mut self, site: NodeKey) -> Option<Arc<PeerSource>> {
+        if !self.sources.contains_key(&site)
+            && self.peers.may_ask(&site, &self.wanted)
+            && !self.peers.fetch.is_metered(&site)
+        {
+            self.sources.retain(|site, _| self.scheduler.has_source(site));
+            let source = self.peers.source(site, Supply::Arriving);
+            self.trail.explain(&source.name, SourceGround::Referred);
+            self.sources.insert(site, source);
+        }
+        self.sources.get(&site).cloned()
+    }
+
+    /// Starts the task of a request. `stream` is its answer, if the search has made it.
+    fn launch(
+        &mut self,
+        range: &RangeRequest,
+        mut allowed: Option<AllowedRange>,
+        stream: Option<(Link, Box<PeerBlobStream>)>,
+    ) {
+        let (id, length) = (range.id, range.range.end - range.range.start);
+        let Some(source) = self.source(range.source) else {
+            return self.scheduler.ended(id, RangeEnd::Failed, self.peers.now());
+        };
+        allowed.iter_mut().for_each(|allowed| allowed.shorten(length));
+        let mut terms = self.peers.terms(range.state);
+        // A LAN has room for all, and a part is needed at once.
+        terms.state.insists |=
+            self.request.terms.state.insists || self.peers.fetch.link_to(&source.site) == TrafficLink::Lan;
+        let offset = range.range.start - range.range.start % GROUP as u64;
+        let request = PeerBlobRequest { offset, length, terms, ..self.request.clone() };
+        let ((_cancel, cancelled), events) = (oneshot::channel(), self.events.0.clone());
+        self.running
+            .insert(id, Running { source: Arc::clone(&source), allowed, offer: None, has_data: false, _cancel });
+        self.peers.fetch.0.parts.scope.spawn("range of a blob", async move {
+            tokio::select! {
+                outcome = Box::pin(receive(&source, &request, stream, (id, &events))) => drop(events.send((id, Event::Ended(outcome))).await),
+                _ = cancelled => {}
+            }
+        });
+    }
+
+    /// Sends the requests that are due.
+    fn schedule(&mut self) {
+        let now = self.peers.now();
+        for poll in self.scheduler.tick(now) {
+            self.launch(&poll, None, None);
+        }
+        for id in self.scheduler.take_cancelled() {
+            self.running.remove(&id);
+        }
+        if self.peers.throttle.pace().is_none() {
+            (self.allowance, self.paused) = (None, None);
+            while let Some(request) = self.scheduler.request(u64::MAX, now) {
+                self.launch(&request, None, None);
+            }
+        } else if let (None, None, Some(range)) = (&self.allowance, &self.paused, self.scheduler.wanted(now)) {
+            let (peers, size) = (self.peers.clone(), self.request.size);
+            self.allowance = Some(Box::pin(async move { peers.throttle.allow(&peers.fetch, range, size).await }));
+        }
+        if now >= self.others.1 && self.scheduler.wants_sources() {
+            self.others.1 = now + RECRUIT_AGAIN;
+            let poll = PeerBlobRequest { length: 0, ..self.request.clone() };
+            for site in self.others.0.iter().filter(|site| !self.scheduler.has_source(site)) {
+                self.peers.ask_one(*site, None, poll.clone(), self.recruits.0.clone());
+            }
+        }
+    }
+
+    fn take(&mut self, id: u64, event: Event) {
+        let (Some(running), now) = (self.running.get_mut(&id), self.peers.now()) else { return };
+        let source = Arc::clone(&running.source);
+        match event {
+            Event::Answered(offer) => {
+                running.offer = Some(offer);
+                self.scheduler.answered(id, offer.available, now);
+            }
+            Event::Piece(Piece { at, bytes }, path) if self.scheduler.received(id, bytes.len() as u64, now) => {
+                let (len, offer) = (bytes.len() as u64, running.offer);
+                running.has_data = true;
+                running.allowed.iter_mut().for_each(|it| it.spend(&self.request.digest, self.scheduler.prefix(), len));
+                let mut history = self.peers.history();
+                // A site that is still receiving holds the last group back until it has checked the digest.
+                let vouches = offer.is_some_and(|offer| offer.is_stored() || at + len == offer.size);
+                let gave = history.gave.entry(source.site).or_insert((self.root, false));
+                *gave = (self.root, gave.1 || vouches);
+                history.bytes += len;
+                let link = source.link().map_or(TrafficLink::Remote, |link| self.peers.fetch.traffic_link(&link));
+                self.trail.received_from(&source.name, link, self.peers.throttle.class(), len);
+                self.ready.insert(at, (bytes, path));
+            }
+            Event::Piece(..) => {}
+            Event::Ended(outcome) => {
+                let Some(mut running) = self.running.remove(&id) else { return };
+                if outcome.is_err() && running.offer.is_some() {
+                    // Its bytes may have been on the link.
+                    running.allowed.iter_mut().for_each(AllowedRange::forfeit);
+                }
+                let end = self.judge(&running, outcome);
+                self.scheduler.ended(id, end, now);
+            }
+        }
+    }
+
+    fn judge(&mut self, running: &Running, outcome: Result<Outcome, RequestError>) -> RangeEnd {
+        let (PeerSource { site, name, .. }, mut history) = (&*running.source, self.peers.history());
+        let is_starved = !running.has_data
+            && running.offer.is_some_and(|offer| offer.available <= self.scheduler.prefix() || self.helper.is_some())
+            && self.scheduler.stalled_for(self.peers.now()) > STARVED;
+        let error = match outcome {
+            Ok(Outcome::Served) if is_starved && running.offer.is_some_and(|offer| !offer.is_stored()) => {
+                history.cut_off.insert(*site);
+                SourceError::Unreachable(format!("{name} has received nothing for {} s", STARVED.as_secs()))
+            }
+            Ok(Outcome::Served) | Err(RequestError::Relinked) => return RangeEnd::Served,
+            Ok(Outcome::Busy(offer, referral)) => {
+                self.trail.replied(name, SourceReply::Busy);
+                return RangeEnd::Referred(referral, offer.available);
+            }
+            Ok(Outcome::Lacks) => SourceError::Broken(format!("{name} does not offer it any more")),
+            Err(error) => {
+                history.has_another |= matches!(error, RequestError::Fault(_, true));
+                history.cut_off.extend(matches!(error, RequestError::Unreachable(_)).then_some(*site));
+                error.into()
+            }
+        };
+        if matches!(running.source.supply, Supply::Fetch(_)) {
+            self.helper = None;
+            history.has_another |= history.failed_helpers.insert(*site);
+        }
+        self.trail.replied(name, SourceReply::failed(&error));
+        self.last_error = Some(error);
+        RangeEnd::Failed
+    }
+
+    async fn next_piece(&mut self) -> Result<Option<Bytes>, SourceError> {
+        loop {
+            if let Some((bytes, path)) = self.ready.remove(&self.at) {
+                (self.at, self.path) = (self.at + bytes.len() as u64, path);
+                return Ok(Some(bytes));
+            } else if self.at >= self.end {
+                return Ok(None);
+            }
+            self.schedule();
+            if !self.scheduler.has_sources() {
+                return Err(self.last_error.take().unwrap_or_else(|| SourceError::Broken("no source is left".into())));
+            } else if !self.scheduler.awaits_data()
+                && let Some(why) = self.paused.take()
+            {
+                // Ranges that the pace has allowed are not cut off.
+                return Err(why);
+            }
+            let allowance = async { Some(self.allowance.as_mut()?.await) };
+            tokio::select! {
+                biased;
+                why = self.peers.throttle.halted() => return Err(why),
+                Some(allowed) = allowance => {
+                    self.allowance = None;
+                    match allowed {
+                        Ok(allowed) => if let Some(request) = self.scheduler.request(allowed.length, self.peers.now()) {
+                            self.launch(&request, Some(allowed), None);
+                        },
+                        Err(why) => self.paused = Some(why),
+                    }
+                }
+                Some((site, Ok(found))) = self.recruits.1.recv() => if found.offer.root == self.root && !found.source.is_relayed() {
+                    self.sources.insert(site, found.source);
+                    self.scheduler.add_source(site, self.peers.now());
+                },
+                Some((id, event)) = self.events.1.recv() => self.take(id, event),
+                () = &mut self.tick => self.tick = self.peers.fetch.0.parts.clock.sleep(TICK),
+            }
+        }
+    }
+}
+
+impl Pieces for Stripes {
+    fn next(&mut self) -> SourceFuture<'_, Option<Bytes>> {
+        Box::pin(self.next_piece())
+    }
+
+    fn proof(&self) -> Option<Proof> {
+        // Bytes that came under another root would not match these nodes.
+        let is_one_root = self.peers.history().gave.values().all(|(root, _)| *root == self.root);
+        Some(Proof { root: self.root.filter(|_| is_one_root)?, path: self.path.clone() })
+    }
+}
+
+/// Makes one request, and passes its pieces on.
+async fn receive(
+    source: &PeerSource,
+    request: &PeerBlobRequest,
+    stream: Option<(Link, Box<PeerBlobStream>)>,
+    (id, events): (u64, &mpsc::Sender<(u64, Event)>),
+) -> Result<Outcome, RequestError> {
+    let (link, mut stream) = match stream {
+        Some(stream) => stream,
+        // A circuit may lead through the very source that is busy.
+        None if source.supply == Supply::Arriving && source.connect().await.map(|_| source.is_relayed())? => {
+            return Ok(Outcome::Lacks);
+        }
+        None => match source.ask(request).await? {
+            (link, PeerBlobAnswer::Here(stream)) => (link, stream),
+            (_, PeerBlobAnswer::Busy(offer, referral)) => return Ok(Outcome::Busy(offer, referral)),
+            _ => return Ok(Outcome::Lacks),
+        },
+    };
+    let pieces = async {
+        let (mut event, mut timeouts) = (Event::Answered(stream.offer()), 0);
+        while events.send((id, event)).await.is_ok() {
+            event = loop {
+                let before = (timeouts > 0).then(|| link.received());
+                match stream.next().await {
+                    Ok(Some(piece)) => break Event::Piece(piece, stream.path().to_vec()),
+                    Ok(None) => return Ok(Outcome::Served),
+                    Err(PeerBlobError::Slow)
+                        if timeouts < QUEUED_TIMEOUTS
+                            && before.is_none_or(|it| link.received() > it + GROUP as u64) =>
+                    {
+                        timeouts += 1;
+                    }
+                    Err(fault) => return Err(fault),
+                }
+            };
+        }
+        Ok(Outcome::Served)
+    };
+    source.watch(&link, request, pieces).await
+}

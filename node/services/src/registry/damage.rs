@@ -1,0 +1,133 @@
+//! Damaged blobs: a repeated download has a blob checked, and a worker repairs damaged ones from other sites.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use protocol::Digest;
+use storage::recheck::Rechecks;
+
+use super::Registry;
+
+/// A download of a blob within this time of the last by the same address counts as repeated.
+const REPEATED_WITHIN: u64 = 60;
+
+/// Recent downloads that are remembered.
+const SLOTS: usize = 4096;
+
+/// The longest time that a repeated download waits for the check.
+const CHECK_WAIT: Duration = Duration::from_secs(1);
+
+/// The rate of the check, in multiples of that of a scrub: the blob has just been read, and is mostly in memory.
+const CHECK_SPEED: u64 = 8;
+
+/// A blob is checked at most once in this time because of clients.
+const CHECK_AGAIN: Duration = Duration::from_secs(3600);
+
+/// The pause after a failed repair. It doubles with each further one.
+const FIRST_PAUSE: Duration = Duration::from_secs(2);
+const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+
+/// Repositories of a blob through which a repair is tried.
+const REPOSITORIES: usize = 8;
+
+/// Recent downloads, without a lock: each slot has a hash of client and blob in its upper half, then the second of the
+/// download, and in the lowest bit whether the blob was checked.
+#[derive(Debug)]
+pub(super) struct DamageState {
+    recent: Box<[AtomicU64]>,
+    checks: Arc<Rechecks>,
+}
+
+impl DamageState {
+    pub(super) fn new(parts: &super::OpenRegistry) -> Self {
+        let (store, clock, rate) = (
+            Arc::clone(&parts.store),
+            Arc::clone(&parts.clock),
+            parts.upkeep.parts.scrub_rate.saturating_mul(CHECK_SPEED),
+        );
+        let checks = Rechecks::new(store, clock, parts.scope.clone(), rate, CHECK_AGAIN);
+        Self { recent: (0..SLOTS).map(|_| AtomicU64::default()).collect(), checks }
+    }
+}
+
+impl Registry {
+    /// Notes that a client downloads a whole blob. Returns `true` for the first repetition: a client does that when the
+    /// digest did not match.
+    #[must_use]
+    pub fn is_repeated_download(&self, client: IpAddr, digest: &Digest) -> bool {
+        let client = match client {
+            IpAddr::V4(address) => u64::from(address.to_bits()),
+            IpAddr::V6(address) => (address.to_bits() ^ address.to_bits() >> 64) as u64,
+        };
+        let blob = digest.hash().first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
+        let hash = (blob ^ client).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+        let (slot, second) =
+            (&self.damage.recent[hash as usize % SLOTS], self.clock.monotonic().as_secs() & 0x7fff_ffff);
+        let last = slot.load(Ordering::Relaxed);
+        let is_repeated = last >> 32 == hash && second <= (last >> 1 & 0x7fff_ffff) + REPEATED_WITHIN;
+        slot.store(hash << 32 | second << 1 | u64::from(is_repeated), Ordering::Relaxed);
+        is_repeated && last & 1 == 0
+    }
+
+    /// Has a blob checked, and returns whether it was found damaged within a short wait.
+    pub async fn is_found_damaged(&self, digest: Digest) -> bool {
+        let checks = Arc::clone(&self.damage.checks);
+        let check = self.scope.run("check of a blob", async move { checks.check(digest).await });
+        tokio::select! {
+            is_damaged = check => is_damaged.ok().flatten() == Some(true),
+            () = self.clock.sleep(CHECK_WAIT) => false,
+        }
+    }
+
+    /// Repairs damaged blobs from other sites, as long as it is polled.
+    pub async fn repair_blobs(&self) {
+        // The next attempt at each blob, and the pause after it.
+        let mut due = BTreeMap::<Digest, (Duration, Duration)>::new();
+        let mut found = self.store.damaged_earlier().await.unwrap_or_default();
+        loop {
+            let now = self.clock.monotonic();
+            due.extend(found.into_iter().map(|digest| (digest, (now, FIRST_PAUSE))));
+            let ready: Vec<_> = due.extract_if(.., |_, (at, _)| *at <= now).collect();
+            for (digest, (_, pause)) in ready {
+                if !Box::pin(self.repair_blob(&digest)).await {
+                    due.insert(digest, (self.clock.monotonic() + pause, (pause * 2).min(LONGEST_PAUSE)));
+                }
+            }
+            let wait = due.values().map(|(at, _)| at.saturating_sub(self.clock.monotonic())).min();
+            found = tokio::select! {
+                found = self.store.newly_damaged() => found,
+                () = self.clock.sleep(wait.unwrap_or_default()), if wait.is_some() => Vec::new(),
+            };
+        }
+    }
+
+    /// Returns whether nothing more is to be done for a blob. A blob of a proxy cache is left to the next pull, and so is
+    /// one that a metered site would have to fetch whole.
+    async fn repair_blob(&self, digest: &Digest) -> bool {
+        let meta = self.store.meta();
+        if matches!(meta.held(digest).await, Ok(row) if row.as_ref().is_none_or(|row| row.quarantined.is_none())) {
+            return true;
+        } else if self.mesh.member().is_none() {
+            return false;
+        } else if self.fetch.is_metered_here() && matches!(self.store.open_damaged(digest), Ok(None)) {
+            return true;
+        }
+        let mut is_done = true;
+        for repository in meta.blob_repositories(digest, REPOSITORIES).await.unwrap_or_default() {
+            if matches!(self.fetch.wanted(&repository, digest).await, Ok(None)) {
+                continue;
+            }
+            is_done = false;
+            if let Some(pace) = self.background_pace(&repository).await
+                && self.fetch.paced_blob(&repository, digest, pace).await.is_ok()
+            {
+                tracing::info!(%digest, "a damaged blob was repaired from another site");
+                return true;
+            }
+        }
+        is_done
+    }
+}

@@ -1,0 +1,101 @@
+//! Downloads for other sites: serves a blob while it arrives, and fetches one on a site's order. No state.
+
+use std::io;
+
+use mesh::exchange::{FetchOrder, PeerBlobRequest, Supply};
+use mesh::link::Link;
+use mesh::ports::{BlobArrival, PortFuture};
+use protocol::Reference;
+use protocol::identity::NodeKey;
+use protocol::transfer::TransferClass;
+
+use super::Registry;
+use super::mirror::{Piece, ProxiedRepository};
+use crate::fetch::Download;
+use crate::mesh::services::SharedDownloads;
+
+/// No download is started on an order while this many are running.
+const MAX_RUNNING: usize = 96;
+
+/// Nor for a site that has this many bytes already: they would cross the uplink again.
+const MAX_PROGRESS: u64 = 4 << 20;
+
+impl SharedDownloads for Registry {
+    fn arriving<'a>(&'a self, peer: NodeKey, request: &'a PeerBlobRequest) -> PortFuture<'a, BlobArrival> {
+        Box::pin(async move {
+            // A policy that came with the image may be stored and not yet in the directory.
+            self.directory.refresh().await.map_err(io::Error::other)?;
+            let download = match &request.terms.supply {
+                Supply::Fetch(order) if self.fetch.may_serve(&peer, &request.scope, &order.repository) => {
+                    Box::pin(self.follow_order(peer, request, order)).await
+                }
+                Supply::Arriving => self.fetch.download_for(&peer, request, false).ok_or(BlobArrival::None),
+                Supply::Fetch(_) | Supply::Stored => Err(BlobArrival::None),
+            };
+            Ok(match download {
+                Ok(download) => self.fetch.share(download).await.map_or(BlobArrival::None, BlobArrival::Blob),
+                Err(answer) => answer,
+            })
+        })
+    }
+
+    fn sent(&self, link: &Link, class: TransferClass, bytes: u64) {
+        self.fetch.count_sent(link, class, bytes);
+    }
+}
+
+impl Registry {
+    /// The download for an order of a site that may hold its repository, or else the answer. The rules are those of a pull
+    /// at this site: a manifest of the repository must name the blob.
+    async fn follow_order(
+        &self,
+        peer: NodeKey,
+        request: &PeerBlobRequest,
+        order: &FetchOrder,
+    ) -> Result<Download, BlobArrival> {
+        let (FetchOrder { repository, image, passed }, is_metered) = (order, self.fetch.is_metered_here());
+        if self.fetch.awaits(peer, request.digest) {
+            return Err(BlobArrival::Declined);
+        } else if let Some(running) = self.fetch.download_for(&peer, request, !is_metered) {
+            return Ok(running);
+        }
+        let is_able = !is_metered
+            && !self.is_leaving()
+            && self.fetch.running() < MAX_RUNNING
+            && request.terms.state.progress <= MAX_PROGRESS
+            && self.fetch.check_region(repository).is_ok();
+        let has_room = |size: Option<u64>| size.is_some_and(|size| size <= self.upkeep.parts.room.spare());
+        if !is_able {
+            return Err(BlobArrival::Declined);
+        } else if let Some(place) = self.mirror.place(repository) {
+            let place = place.for_look();
+            // The manifest gives the size, and lets a pull at this site join the download.
+            if let Some(image) = image.filter(|_| self.mirror.size(&place, &request.digest).is_none()) {
+                drop(self.mirror.manifest(&place, &Reference::Digest(image), false).await);
+            }
+            let is_named = has_room(self.mirror.size(&place, &request.digest));
+            return if is_named { self.cache_for_site(&place, request).await } else { Err(BlobArrival::Declined) };
+        } else if *image == Some(request.digest) {
+            self.fetch.manifest_on_order(repository, &request.digest).await;
+            return Err(BlobArrival::None);
+        }
+        let wanted = self.fetch.wanted(repository, &request.digest).await.ok().flatten();
+        let wanted = wanted.filter(|wanted| has_room(wanted.size)).ok_or(BlobArrival::Declined)?;
+        let policy = match request.terms.class {
+            TransferClass::Pull => None,
+            TransferClass::Replication => Some(self.background_pace(repository).await.ok_or(BlobArrival::Declined)?),
+        };
+        Ok(self.fetch.download_on_order(wanted, request, passed.iter().copied().chain([peer]).collect(), policy))
+    }
+
+    async fn cache_for_site(
+        &self,
+        place: &ProxiedRepository,
+        request: &PeerBlobRequest,
+    ) -> Result<Download, BlobArrival> {
+        match self.mirror.blob(place, &request.digest).await {
+            Ok(Piece::Coming(reader)) => Ok(reader.download().clone()),
+            Ok(Piece::Linked) | Err(_) => Err(BlobArrival::None),
+        }
+    }
+}
