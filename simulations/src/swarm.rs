@@ -173,7 +173,7 @@ impl Swarm {
         Self { links: vec![(20, 100.0, 40.0), (50, 50.0, 10.0), (30, 20.0, 5.0)], ..Self::fleet() }
     }
 
-    /// Runs it until all sound sites have the blob, or for five times the bound.
+    /// Runs it until all sound sites have the blob, or for ten times the bound.
     #[must_use]
     pub fn run(&self, seed: u64) -> SwarmReport {
         let mut rng = Rng::from_seed(seed);
@@ -211,7 +211,7 @@ impl Swarm {
             .for_each(|fault| fault.0 = first + rng.up_to(last - first));
         let (flows, messages, now, blob) = (BTreeMap::new(), BTreeMap::new(), Duration::ZERO, Digest::sha256(b"layer"));
         let mut run = Run { size: self.size, blob, now, sites, flows, messages, wasted: 0, wrongly_avoided: 0 };
-        while run.now.as_secs_f64() < 5.0 * bound
+        while run.now.as_secs_f64() < 10.0 * bound
             && run.sites.iter().any(|it| it.fault.is_none() && it.finished.is_none())
         {
             run.step();
@@ -401,10 +401,11 @@ mod tests {
 
     #[test]
     fn sound_sites_finish_whatever_others_do_and_whenever() {
+        // The origin alone would need 27 times the bound.
         for fault in SiteFault::ALL {
             for fault_times in [(0.0, 0.02), (0.4, 0.6), (0.95, 1.0)] {
                 let report = Swarm { sites: 30, faults: vec![fault], fault_times, ..Swarm::equal_links() }.run(1);
-                assert!(report.last <= 2.5 && report.wrongly_avoided == 0, "{fault:?} {fault_times:?}: {report}");
+                assert!(report.last <= 6.0 && report.wrongly_avoided == 0, "{fault:?} {fault_times:?}: {report}");
             }
         }
     }

@@ -37,13 +37,19 @@ impl Uploads {
             links.retain(|(known, _)| known.is_open());
             links.push((link.loose(), link.delivered()));
         }
-        slots.admit(request, link.clock().monotonic(), || {
+        let before = *delivered;
+        let referral = slots.admit(request, link.clock().monotonic(), || {
             for (link, before) in links.iter_mut().filter_map(|(link, before)| Some((link.open_link()?, before))) {
                 let now = link.delivered();
                 *delivered += now.saturating_sub(std::mem::replace(before, now));
             }
             *delivered
-        })
+        });
+        if *delivered > before {
+            let (slots, capacity) = slots.estimate();
+            tracing::debug!(bytes = *delivered - before, capacity, slots, "upload measured");
+        }
+        referral
     }
 }
 

@@ -179,7 +179,11 @@ impl DelayWindow {
                 (Phase::Drain, steady / 2)
             }
             // An empty queue means that the path has room.
-            Phase::Steady if !round.is_app_limited && queue < allowance / 4 && self.headroom >= 1.0 => {
+            Phase::Steady
+                if !round.is_app_limited
+                    && queue < allowance.mul_f64(self.headroom) / 4
+                    && round.lost * 20 <= round.acked =>
+            {
                 (Phase::Steady, steady.max((self.window + self.window / 4).min(2 * steady)))
             }
             Phase::Startup(_) | Phase::Steady | Phase::Drain => (Phase::Steady, steady),

@@ -25,7 +25,8 @@ const LINK_STAYS: Duration = Duration::from_secs(60);
 /// The head start of the direct dial and the introduction over a fallback.
 pub(super) const FALLBACK_AFTER: Duration = Duration::from_secs(3);
 
-/// The interval of direct dials while a fallback is in use.
+/// The interval of direct dials while a fallback is in use: its age, within these bounds.
+const REDIAL_FIRST: Duration = Duration::from_secs(2);
 pub(super) const REDIAL_EVERY: Duration = Duration::from_secs(60);
 
 /// The outcome of a dial, for all callers that wait for it.
@@ -37,6 +38,7 @@ struct Cached {
     used: Duration,
     /// The time of the last direct dial.
     dialled: Duration,
+    opened: Duration,
 }
 
 /// At most one link for each peer.
@@ -80,7 +82,8 @@ impl LinkCache {
         let (now, mut links) = (self.clock.monotonic(), self.lock());
         let cached = links.get_mut(peer)?;
         let is_fallback = cached.link.path() == LinkTransport::Relay || cached.link.lane() == Lane::Control;
-        let is_due = is_fallback && now.saturating_sub(cached.dialled) >= REDIAL_EVERY;
+        let is_due = is_fallback
+            && now.saturating_sub(cached.dialled) >= (cached.dialled - cached.opened).clamp(REDIAL_FIRST, REDIAL_EVERY);
         cached.used = now;
         if is_due {
             cached.dialled = now;
@@ -90,7 +93,7 @@ impl LinkCache {
 
     fn insert(&self, link: &Link) {
         let (now, mut links) = (self.clock.monotonic(), self.lock());
-        links.insert(link.peer(), Cached { link: link.clone(), used: now, dialled: now });
+        links.insert(link.peer(), Cached { link: link.clone(), used: now, dialled: now, opened: now });
         if links.len() > MAX_LINKS {
             let oldest = links.iter().min_by_key(|(_, cached)| cached.used).map(|(peer, _)| *peer);
             oldest.and_then(|oldest| links.remove(&oldest));

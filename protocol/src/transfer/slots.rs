@@ -28,8 +28,9 @@ const PERIOD: Duration = Duration::from_millis(400);
 const FULL: f64 = 0.8;
 const BRIMFUL: f64 = 0.97;
 
-/// Full periods after which fewer slots are tried.
-const SHRINK_AFTER: u32 = 16;
+/// Full periods after which fewer slots are tried. The number doubles whenever slots have to be added.
+const SHRINK_AFTER: u32 = 2;
+const MAX_SHRINK_AFTER: u32 = 32;
 
 /// The age at which the capacity is measured again.
 const CAPACITY_LASTS: Duration = Duration::from_secs(600);
@@ -191,6 +192,7 @@ pub struct UploadSlots {
     idle_periods: u32,
     /// Whether each reduction of the slots since the measurement has left the upload full.
     is_descending: bool,
+    shrink_after: u32,
     /// The rate before slots were last added.
     rate_before: f64,
     /// The last time that a slow receiver was referred.
@@ -215,6 +217,7 @@ impl UploadSlots {
             full_periods: 0,
             idle_periods: 0,
             is_descending: false,
+            shrink_after: SHRINK_AFTER,
             rate_before: 0.0,
             slow_referred: None,
             backlog_periods: 0,
@@ -228,6 +231,12 @@ impl UploadSlots {
     #[must_use]
     pub fn upload(&self) -> u64 {
         if self.backlog_periods >= BACKLOG_PERIODS { (self.capacity as u64).max(1) } else { u64::MAX }
+    }
+
+    /// The slots of each blob, unless the capacity is still being measured, and the capacity in bytes per second.
+    #[must_use]
+    pub const fn estimate(&self) -> (Option<usize>, u64) {
+        (self.limit, self.capacity as u64)
     }
 
     /// Decides on a request; `None`: it is served. `sent` gives the bytes that this site has delivered to all receivers
@@ -323,11 +332,13 @@ impl UploadSlots {
         match self.limit {
             None if has_levelled && ended.most_slots > 1 => {
                 (self.limit, self.is_descending) = (Some(ended.most_slots.div_ceil(MAX_STEP)), true);
-                (self.full_periods, self.idle_periods) = (0, 0);
+                (self.full_periods, self.idle_periods, self.shrink_after) = (0, 0, SHRINK_AFTER / 2);
             }
             Some(limit) if rate >= full * self.capacity => {
                 (self.full_periods, self.idle_periods, self.rate_before) = (self.full_periods + 1, 0, 0.0);
-                if self.full_periods >= if self.is_descending { 3 } else { SHRINK_AFTER } && ended.most_slots >= limit {
+                if self.full_periods >= if self.is_descending { SHRINK_AFTER } else { self.shrink_after }
+                    && ended.most_slots >= limit
+                {
                     let fewer = if self.is_descending { limit / 2 } else { limit - limit.div_ceil(MAX_STEP) };
                     (self.limit, self.full_periods) = (Some(fewer.max(1)), 0);
                 }
@@ -343,6 +354,7 @@ impl UploadSlots {
                     let enough = (limit as f64 * self.capacity / rate.max(1.0)).round() as usize;
                     self.limit = Some(enough.clamp(limit + 1, limit * MAX_STEP).min(MAX_SLOTS));
                     (self.idle_periods, self.is_descending, self.rate_before) = (0, false, rate);
+                    self.shrink_after = (2 * self.shrink_after).min(MAX_SHRINK_AFTER);
                 }
             }
             None | Some(_) => {}

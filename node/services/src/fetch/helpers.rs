@@ -83,9 +83,9 @@ impl Peers {
         while let Some((site, answer)) = tokio::select! { answer = told.recv() => answer, () = &mut late => None } {
             trail.replied(&name(&site), SourceReply::of(&answer));
             match answer {
-                Ok(found) => return Some(found),
+                Ok(found) if !found.source.is_relayed() => return Some(found),
                 Err(SourceError::Absent(_)) => drop(lacking.insert(site)),
-                Err(SourceError::Unreachable(_) | SourceError::Broken(_)) => {}
+                Ok(_) | Err(SourceError::Unreachable(_) | SourceError::Broken(_)) => {}
             }
         }
         let rank = |site: &NodeKey| uplink_rank(site, &wanted.digest);
@@ -132,6 +132,11 @@ impl Peers {
         self.fetch.0.helpers.lock().unwrap_or_else(PoisonError::into_inner).insert((wanted.digest, site));
         let (helper, deadline) = (AwaitedHelper(self.fetch.clone(), (wanted.digest, site)), self.now() + SEARCHING);
         trail.explain(&source.name, ground);
+        // A circuit to a neighbour crosses the uplink twice.
+        if ground == SourceGround::FetchesForUplink && (source.connect().await.is_err() || source.is_relayed()) {
+            trail.replied(&source.name, SourceReply::failed(&"it has no direct link"));
+            return Ordered::Declined;
+        }
         let (reply, outcome) = loop {
             let offer = match source.ask(&search.poll()).await {
                 Ok((_, PeerBlobAnswer::Here(stream))) => stream.offer(),

@@ -52,6 +52,8 @@ pub(super) struct History {
     pub(super) cut_off: BTreeSet<NodeKey>,
     /// Sites that were to fetch for this one and did not deliver.
     pub(super) failed_helpers: BTreeSet<NodeKey>,
+    /// All sources that failed. The first failure of each is worth a new search.
+    pub(super) failed: BTreeSet<NodeKey>,
     /// Whether a new search would end at another site.
     pub(super) has_another: bool,
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ground::cost::Mutex;
 use mesh::exchange::{self, PeerBlobAnswer, PeerBlobError, PeerBlobRequest, Supply};
-use mesh::link::{Link, LinkTransport};
+use mesh::link::{Lane, Link, LinkTransport};
 use mesh::member::MeshMember;
 use protocol::identity::NodeKey;
 
@@ -104,14 +104,22 @@ impl PeerSource {
             let patience = SILENCE.max(4 * link.round_trip()) * (1 << self.redials.load(Ordering::Relaxed).min(3));
             if received != heard.1 {
                 heard = (now, received);
+            } else if self.link().is_some_and(|current| !current.is(link)) {
+                // Another request has found it dead.
+                return RequestError::Relinked;
             } else if now > heard.0 + patience {
                 self.member.doubt(link);
                 match self.dial().await {
                     _ if Some(link.received()) != received => {}
-                    Ok(same) if same.is(link) => heard.0 = clock.monotonic(),
+                    Ok(same) if same.is(link) => {
+                        return RequestError::Unreachable(format!("{} does not answer", self.name));
+                    }
                     Ok(new) => {
+                        // A control link is only a fallback, and may be as dead.
+                        let is_dialled = new.lane() == Lane::Blob;
                         let old = self.link.lock().unwrap_or_else(PoisonError::into_inner).replace(new);
-                        self.redials.fetch_add(old.is_some_and(|old| old.is(link)).into(), Ordering::Relaxed);
+                        self.redials
+                            .fetch_add((is_dialled && old.is_some_and(|old| old.is(link))).into(), Ordering::Relaxed);
                         return RequestError::Relinked;
                     }
                     Err(error) => return error,

@@ -64,6 +64,7 @@ struct Running {
     _cancel: oneshot::Sender<()>,
 }
 
+type Channel<T> = (mpsc::Sender<T>, mpsc::Receiver<T>);
 type Allowance = Pin<Box<dyn Future<Output = Result<AllowedRange, SourceError>> + Send>>;
 
 /// See the module.
@@ -85,8 +86,8 @@ pub(super) struct Stripes {
     end: u64,
     /// The proof of the last piece returned.
     path: Vec<TreeNode>,
-    events: (mpsc::Sender<(u64, Event)>, mpsc::Receiver<(u64, Event)>),
-    recruits: (mpsc::Sender<Answer>, mpsc::Receiver<Answer>),
+    events: Channel<(u64, Event)>,
+    recruits: Channel<Answer>,
     /// Sites that may have the blob too, and the time at which they are asked.
     others: (Vec<NodeKey>, Duration),
     /// The wait for the pace, and its refusal.
@@ -276,6 +277,7 @@ impl Stripes {
             self.helper = None;
             history.has_another |= history.failed_helpers.insert(*site);
         }
+        history.has_another |= history.failed.insert(*site);
         self.trail.replied(name, SourceReply::failed(&error));
         self.last_error = Some(error);
         RangeEnd::Failed
