@@ -42,6 +42,43 @@ test('what one site said is never shown as another site’s', async ({ page, sam
   await expect(page.getByRole('link', { name: 'plant', exact: true })).toHaveCount(0);
 });
 
+test('traffic is shown by source, link and class', async ({ page, sample: { office, shop } }) => {
+  await open(page, office, '/downloads?site=shop-hamburg');
+  await page.getByRole('link', { name: 'Traffic' }).click();
+  await expect(page.getByRole('row', { name: new RegExp(`^${office.name}.*Pull`) })).toContainText(/Pull\s*1\.3\sMiB/);
+  expect(await (await shop.request('/metrics')).text()).toMatch(
+    new RegExp(`transfer_bytes_total{peer="${office.name}",direction="received",link="\\w+",class="pull"} \\d{7}\n`),
+  );
+
+  const counts = [
+    { peer: 'till', direction: 'received', link: 'lan', class: 'pull', bytes: 3 << 20 },
+    { peer: 'till', direction: 'sent', link: 'lan', class: 'pull', bytes: 2 << 20 },
+    { peer: 'ship', direction: 'received', link: 'relay', class: 'replication', bytes: 1 << 20 },
+  ];
+  const json = { counts, saved_on_uplink: 3 << 20, relayed: 5 << 20 };
+  await page.route('**/mesh/node/traffic', (route) => route.fulfill({ json }));
+  await expect(page.getByRole('row', { name: /^till/ })).toContainText(/LAN\s*Pull\s*3(\.0)?\sMiB\s*2(\.0)?\sMiB/);
+  await expect(page.getByRole('row', { name: /^ship/ })).toContainText(/Relay\s*Replication\s*1(\.0)?\sMiB/);
+  await expect(page.getByRole('main')).toContainText(/Saved on the uplink\s*3(\.0)?\sMiB\s*75\s?%/);
+  await expect(page.getByRole('main')).toContainText(/Relayed for other sites\s*5(\.0)?\sMiB/);
+});
+
+test('a relayed link is named as such', async ({ page, sample: { office } }) => {
+  const link = {
+    from: office.name,
+    to: 'ship',
+    path: 'relay',
+    sent_per_second: 0,
+    received_per_second: 0,
+    measured: 1,
+  };
+  await page.route('**/mesh/links', (route) => route.fulfill({ json: { links: [link], silent: [] } }));
+  await open(page, office, '/mesh');
+  await expect(page.locator('.legend')).toContainText('Relay');
+  await open(page, office, '/mesh?tab=links');
+  await expect(page.getByRole('row', { name: /ship/ })).toContainText('Relay');
+});
+
 test('a job shows its log as it grows, and is stopped', async ({ page, sample: { office } }) => {
   const { id } = await office.api('POST', '/mesh/jobs', {
     kind: 'import',

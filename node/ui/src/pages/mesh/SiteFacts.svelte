@@ -26,6 +26,7 @@
     { topics: ['access', 'mesh'] },
   );
   const ago = (seconds?: number | null) => (seconds == null ? undefined : now() - seconds * 1000);
+  const paths: Record<string, string> = t.paths;
 </script>
 
 <div class="columns">
@@ -46,7 +47,7 @@
         <dt>{t.lastSeen}</dt>
         <dd><Time at={ago(site.last_seen)} otherwise={t.notSeen} /></dd>
         <dt>{t.connection}</dt>
-        <dd>{site.path ? `${site.path.toUpperCase()} ${site.remote ?? ''}` : t.notConnected}</dd>
+        <dd>{site.path ? `${paths[site.path] ?? site.path} ${site.remote ?? ''}` : t.notConnected}</dd>
       {/if}
       <dt>{t.lag}</dt>
       <dd><Time at={ago(site.lag)} /></dd>

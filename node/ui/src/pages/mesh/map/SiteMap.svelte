@@ -132,6 +132,7 @@
       <span><i class="authority"></i>{t.authority}</span>
       <span><i class="line"></i>{t.paths.quic}</span>
       <span><i class="line tcp"></i>{t.paths.tcp}</span>
+      <span><i class="line relay"></i>{t.paths.relay}</span>
       <span><i class="line lossy"></i>{t.lossy}</span>
     </div>
     <div class="row tight">
@@ -199,6 +200,9 @@
   }
   .tcp {
     border-top-style: dashed;
+  }
+  .relay {
+    border-top-style: dotted;
   }
   .lossy {
     border-color: var(--warning);

@@ -44,6 +44,7 @@ const NEAR = 0.62;
 const MOST_NAMES = 40;
 const MOST_MEASURED_LINKS = 6;
 const MOST_BENT_LINKS = 200;
+const DASHES = { quic: [], tcp: [6, 4], relay: [2, 3] };
 
 export function draw(pen: Pen, scene: Scene) {
   const { layout, view, colours } = scene;
@@ -141,7 +142,7 @@ function outline(pen: Pen, { view, colours }: Scene, places: Place[], isUplink: 
 function drawLinks(pen: Pen, { layout, links, view, chosen, colours }: Scene): [Api['MeshLink'], Point][] {
   const measured: [Api['MeshLink'], Point][] = [];
   // One path for each look: thousands of single strokes would take too long.
-  const looks = new Map<string, { path: Path2D; colour: string; width: number; isTcp: boolean; isFaint: boolean }>();
+  const looks = new Map<string, { path: Path2D; colour: string; width: number; dash: number[]; isFaint: boolean }>();
   for (const link of links) {
     const [from, to] = [layout.byName.get(link.from), layout.byName.get(link.to)];
     if (!from || !to) continue;
@@ -149,10 +150,10 @@ function drawLinks(pen: Pen, { layout, links, view, chosen, colours }: Scene): [
     const rate = link.sent_per_second + link.received_per_second;
     const colour = isLossy(link) ? colours.warning : isChosen ? colours.accent : colours.edge;
     const width = rate > 2 ** 20 ? 3 : rate > 2 ** 15 || isChosen ? 2 : 1;
-    const isTcp = link.path === 'tcp';
-    const key = `${colour} ${width} ${isTcp} ${isChosen}`;
+    const dash = DASHES[link.path];
+    const key = `${colour} ${width} ${link.path} ${isChosen}`;
     if (!looks.has(key))
-      looks.set(key, { path: new Path2D(), colour, width, isTcp, isFaint: !isChosen && !isLossy(link) });
+      looks.set(key, { path: new Path2D(), colour, width, dash, isFaint: !isChosen && !isLossy(link) });
     const [a, b] = [onScreen(view, from), onScreen(view, to)];
     const { path } = looks.get(key)!;
     path.moveTo(a.x, a.y);
@@ -169,11 +170,11 @@ function drawLinks(pen: Pen, { layout, links, view, chosen, colours }: Scene): [
       measured.push([link, middle]);
     }
   }
-  for (const { path, colour, width, isTcp, isFaint } of looks.values()) {
+  for (const { path, colour, width, dash, isFaint } of looks.values()) {
     pen.globalAlpha = isFaint ? Math.max(0.15, Math.min(1, 40 / links.length)) : 1;
     pen.strokeStyle = colour;
     pen.lineWidth = width;
-    pen.setLineDash(isTcp ? [6, 4] : []);
+    pen.setLineDash(dash);
     pen.stroke(path);
   }
   pen.globalAlpha = 1;
