@@ -4,6 +4,7 @@ mod admission;
 mod csv;
 mod joining;
 mod last_copies;
+pub(crate) mod links;
 mod overview;
 mod rebuild;
 mod removal;

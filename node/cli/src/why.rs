@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::{Subcommand, ValueEnum};
 use wire::images::PullExplanation;
 use wire::mesh::{Why as Explanation, WhyStep};
+use wire::traffic::{DownloadSource, ImageDownloads, TrafficClass, TrafficLink};
 
 use super::Session;
 use super::exit::Exit;
@@ -13,9 +14,16 @@ use super::plain::line;
 use super::prefetch;
 use super::transport::{API, segment};
 use super::typed::{Field, listing, or_empty};
-use super::words::period;
+use super::words::{bytes, moment, period};
 
 const STEPS: [Field<WhyStep>; 2] = [("RULE", |step| step.rule.clone()), ("OUTCOME", |step| step.outcome.clone())];
+
+const SOURCES: [Field<DownloadSource>; 4] = [
+    ("SOURCE", |it| it.source.clone()),
+    ("LINK", |it| if it.link == TrafficLink::Lan { "LAN" } else { it.link.name() }.into()),
+    ("CLASS", |it| it.class.map_or("unknown", TrafficClass::name).into()),
+    ("RECEIVED", |it| bytes(it.bytes)),
+];
 
 /// What somebody wants to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -41,7 +49,7 @@ pub(super) enum Why {
         #[arg(long, value_name = "ACTION", default_value = "pull")]
         action: Act,
     },
-    /// Show how the node would answer a pull: from its own storage, an upstream or another site.
+    /// Show how the node would answer a pull: from its own storage, an upstream or another site. Administrators also see the sources of recent downloads.
     Pull {
         /// PROJECT/REPOSITORY:TAG.
         image: String,
@@ -102,7 +110,15 @@ fn at_pull(why: &PullExplanation) -> String {
     }
     text.push_str(&format!("next pull: {}\n", line(&why.then)));
     text.extend(why.outage.iter().map(|outage| format!("{}\n", line(outage))));
+    text.extend(why.downloads.iter().filter(|downloads| !downloads.sources.is_empty()).map(downloaded));
     text
+}
+
+fn downloaded(downloads: &ImageDownloads) -> String {
+    let total = bytes(downloads.sources.iter().map(|source| source.bytes).sum());
+    let (since, saved) = (moment(downloads.since), bytes(downloads.saved_on_uplink));
+    let sources = listing(&SOURCES, &downloads.sources);
+    format!("\ndownloaded since {since}: {total}, of which {saved} saved on the uplink\n{sources}")
 }
 
 fn text(why: &Explanation) -> String {
@@ -129,6 +145,21 @@ mod tests {
         assert_eq!(why.path(), "/api/v2.0/mesh/why?action=push&image=team%2Fa%3Av1&principal=robot%24team%2Bci");
         let why = Why::Denied { image: "team/a".into(), principal: None, action: Act::Pull };
         assert_eq!(why.path(), "/api/v2.0/mesh/why?action=pull&image=team%2Fa");
+    }
+
+    #[test]
+    fn downloads_are_listed_by_source() {
+        let mut why = json!({ "image": "team/a:v1", "then": "it is here" });
+        assert_eq!(at_pull(&answer_of(&why)), "team/a:v1\nnext pull: it is here\n");
+        let sources = json!([
+            { "source": "till", "link": "lan", "class": "pull", "bytes": 3 << 20 },
+            { "source": "hub", "link": "relay", "class": "replication", "bytes": 1 << 20 },
+        ]);
+        why["downloads"] = json!({ "sources": sources, "saved_on_uplink": 3 << 20, "since": 0 });
+        let text = at_pull(&answer_of(&why)).split_whitespace().collect::<Vec<_>>().join(" ");
+        let end = "4.0 MiB, of which 3.0 MiB saved on the uplink SOURCE LINK CLASS RECEIVED \
+            till LAN pull 3.0 MiB hub relay replication 1.0 MiB";
+        assert!(text.ends_with(end), "{text}");
     }
 
     #[test]

@@ -4,16 +4,18 @@ use std::future::Future as _;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use crate::fetch::Fetch;
+use crate::fetch::{Fetch, TrafficCount};
 use crate::proxy::UpstreamStatistics;
 use crate::registry::maintenance::Upkeep;
 use crate::registry::mirror::Mirror;
-use crate::telemetry::{Gauges, Metrics, ProxyNumbers, UpstreamNumbers};
+use crate::telemetry::{Gauges, Metrics, ProxyNumbers, TrafficLabels, TrafficNumbers, UpstreamNumbers};
 use crate::workers::TaskScope;
 
 /// The metrics of a node, which look at these rooms.
 pub(super) fn watched(upkeep: &Arc<Upkeep>, fetch: &Fetch, mirror: &Mirror, scopes: [TaskScope; 3]) -> Arc<Metrics> {
     let metrics = Arc::new(Metrics::new());
+    let counted = fetch.clone();
+    metrics.watch_traffic(move || traffic_numbers(&counted));
     let (upkeep, fetch, mirror) = (Arc::clone(upkeep), fetch.clone(), mirror.clone());
     metrics.watch(move || gauges(&upkeep, &fetch, &scopes));
     metrics.watch_proxy(move || proxy_numbers(&mirror));
@@ -41,6 +43,15 @@ fn gauges(upkeep: &Upkeep, fetch: &Fetch, scopes: &[TaskScope]) -> Gauges {
         read_only: status.read_only.is_some(),
         ..others
     }
+}
+
+fn traffic_numbers(fetch: &Fetch) -> TrafficNumbers {
+    let traffic = fetch.site_traffic();
+    let labelled = |it: &TrafficCount| {
+        (TrafficLabels::new(&it.peer, it.direction.name(), it.link.name(), it.class.name()), it.bytes)
+    };
+    let counts = traffic.counts.iter().map(labelled).collect();
+    TrafficNumbers { counts, saved_on_uplink: traffic.saved_on_uplink, relayed: traffic.relayed }
 }
 
 fn proxy_numbers(mirror: &Mirror) -> ProxyNumbers {

@@ -22,6 +22,9 @@ const OF_UPSTREAM: &str = "{upstream=";
 /// The same for a site's.
 const OF_SITE: &str = "{site=";
 
+/// The mark of a series that names a site or an upstream with its traffic.
+const OF_PEER: &str = "{peer=";
+
 /// The labels that a caller may not see. Whoever shows nothing, or nothing good, gets the other numbers all the same.
 async fn hidden_labels(call: &mut Call) -> Vec<&'static str> {
     const LIST: Permission = Permission::new(Resource::Registry, Verb::List);
@@ -30,9 +33,11 @@ async fn hidden_labels(call: &mut Call) -> Vec<&'static str> {
     }
     let shows = !matches!(call.credentials(), Ok(ClientCredentials::None));
     let is_known = shows && call.identify(Challenge::default).await.is_ok();
+    let administers = is_known && call.gate().permit_administration(&call.principal).is_ok();
     let labels = [
         (OF_UPSTREAM, is_known && call.gate().permit_system(&call.principal, LIST).is_ok()),
-        (OF_SITE, is_known && call.gate().permit_administration(&call.principal).is_ok()),
+        (OF_SITE, administers),
+        (OF_PEER, administers),
     ];
     labels.into_iter().filter_map(|(label, may_see)| (!may_see).then_some(label)).collect()
 }

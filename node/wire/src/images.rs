@@ -71,6 +71,8 @@ pub struct PullExplanation {
     pub then: String,
     /// Since when this site is cut off, and which sites of the project are offline. Sites are named only after a log-in.
     pub outage: Option<String>,
+    /// The sources of the image's recent downloads at this site. Null unless the caller is an administrator.
+    pub downloads: Option<super::traffic::ImageDownloads>,
 }
 
 /// An upstream that a pull could use.

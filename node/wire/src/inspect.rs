@@ -6,6 +6,8 @@ use protocol::{Digest, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::traffic::{TrafficClass, TrafficLink};
+
 /// A manifest with its configuration and layers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageContents {
@@ -158,6 +160,13 @@ pub struct TriedSource {
     pub why: String,
     /// What it answered, or why it was not asked.
     pub outcome: String,
+    /// The bytes that it sent.
+    #[serde(default)]
+    pub bytes: u64,
+    /// The link of its last bytes; null if it sent none.
+    pub link: Option<TrafficLink>,
+    /// The class of its last bytes; null if that is not known.
+    pub class: Option<TrafficClass>,
 }
 
 /// The state of an upstream at this node, and its use since the node started.

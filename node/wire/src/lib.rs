@@ -44,6 +44,7 @@ pub mod security;
 pub mod settings;
 pub mod sites;
 pub mod system;
+pub mod traffic;
 pub mod webhooks;
 pub mod workloads;
 

@@ -50,6 +50,17 @@ pub struct MeshOverview {
     pub level_held_back_by: Vec<String>,
     /// All sites that ever joined.
     pub sites: Vec<SiteOverview>,
+    /// Null from a node before 0.4.0.
+    pub congestion_control: Option<CongestionControl>,
+}
+
+/// The congestion controllers with which this site sends. A relayed link has that of the link to the relaying site.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CongestionControl {
+    /// For links over QUIC.
+    pub quic: String,
+    /// For new links over TCP: `bbr`, or the kernel's default if it refuses that. Null if it is not known.
+    pub tcp: Option<String>,
 }
 
 impl MeshOverview {
@@ -97,7 +108,7 @@ pub struct SiteOverview {
     pub lag: Option<u64>,
     /// Whether the site was seen recently.
     pub fresh: bool,
-    /// The transport of the current connection: `quic` or `tcp`.
+    /// The transport of the current connection: `quic`, `tcp` or `relay`.
     pub path: Option<String>,
     /// The remote address of that connection.
     pub remote: Option<String>,

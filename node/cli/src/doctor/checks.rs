@@ -112,6 +112,7 @@ pub fn all(facts: &Facts) -> Vec<Check> {
     let limits = limits.chain(facts.node.iter().flat_map(|status| super::copies::checks(status, facts.now)));
     let limits = limits.chain(facts.falling_back.iter().map(super::fallback::check));
     let limits = limits.chain(facts.failing_sources.iter().map(super::sources::check));
+    let limits = limits.chain(shared(facts).map(super::links::check));
     let reachability = facts.reachability.iter();
     let limits = limits.chain(reachability.flat_map(|test| super::reachability::checks(test, shared(facts).is_some())));
     if let Some(url) = &facts.login {

@@ -10,7 +10,7 @@ use super::*;
 use crate::failure::{Code, Failure};
 use ground::config::{Config, TlsConfig};
 use services::registry::testing::healthy;
-use wire::sites::{MeshOverview, SiteOverview};
+use wire::sites::{CongestionControl, MeshOverview, SiteOverview};
 
 const NOW: Timestamp = Timestamp(1_795_000_000_000);
 
@@ -48,6 +48,10 @@ fn found(change: impl FnOnce(&mut Facts)) -> Vec<(&'static str, State)> {
         assert!(check.effect.is_some() && check.fix.is_some(), "{} gives no advice", check.name);
     }
     checks.iter().filter(|check| check.state != State::Ok).map(|check| (check.name, check.state)).collect()
+}
+
+fn bbr() -> CongestionControl {
+    CongestionControl { quic: "delay".into(), tcp: Some("bbr".into()) }
 }
 
 #[test]
@@ -92,6 +96,7 @@ fn a_mesh_that_hangs_on_one_site() {
         found(|f| {
             f.mesh = Some(MeshOverview {
                 takes_part: true,
+                congestion_control: Some(bbr()),
                 root_is_here,
                 grant_ends: ends,
                 sites,
@@ -162,7 +167,13 @@ fn sites_that_are_away() {
     let site = || SiteOverview { standing: "in".into(), authority: true, ..SiteOverview::default() };
     let mesh = |notes: &[&str]| {
         let notes = notes.iter().map(ToString::to_string).collect();
-        MeshOverview { grant_ends: u64::MAX, sites: vec![site(), site()], notes, ..MeshOverview::default() }
+        MeshOverview {
+            grant_ends: u64::MAX,
+            sites: vec![site(), site()],
+            notes,
+            congestion_control: Some(bbr()),
+            ..MeshOverview::default()
+        }
     };
     assert_eq!(found(|f| f.mesh = Some(mesh(&[]))), []);
     let away = mesh(&["shop-2 is away, seen 4 min ago"]);

@@ -6,6 +6,7 @@ pub mod checks;
 pub(crate) mod copies;
 pub mod facts;
 mod fallback;
+mod links;
 pub mod mounts;
 pub mod port;
 pub mod probe;

@@ -129,6 +129,10 @@ fn glance(mesh: &MeshOverview) -> String {
     }
     lines.extend(mesh.notes.iter().cloned());
     lines.extend(totals(mesh));
+    lines.extend(super::links::by_path(mesh).iter().map(|links| format!("links: {links}")));
+    if let Some(problem) = super::links::problem(mesh).filter(|_| mesh.has_other_sites()) {
+        lines.push(format!("{problem}: see portolan doctor"));
+    }
     if !mesh.level_held_back_by.is_empty() {
         let older = mesh.level_held_back_by.join(", ");
         lines.push(format!("mesh level {}, held back by {older} (older version, or not heard from yet)", mesh.level));
@@ -201,6 +205,8 @@ mod tests {
         for piece in [
             "2 sites, 1 online, 1 connected, 1 ended",
             "12 s ago",
+            "links: QUIC (congestion control: unknown) to a",
+            "the congestion control of TCP is unknown",
             "furthest behind: a, 40 s",
             "a: full",
             "d: its grant has expired",

@@ -34,13 +34,6 @@ struct SiteLabel {
     site: String,
 }
 
-impl SiteLabel {
-    /// The encoder escapes nothing, and the name comes from another site.
-    fn of(name: &str) -> Self {
-        Self { site: name.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n") }
-    }
-}
-
 /// One site in numbers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SiteLevels {
@@ -60,7 +53,7 @@ pub struct MeshLevels {
     /// Sites by how they stand.
     pub standings: [(&'static str, u64); 4],
     /// Connections by what carries them.
-    pub links: [(&'static str, u64); 2],
+    pub links: [(&'static str, u64); 3],
     /// Sites at or near a limit on their records, by state.
     pub limited: [(&'static str, u64); 3],
     /// The sites that were not removed.
@@ -132,7 +125,7 @@ impl MeshGauges {
         let mut named = self.named.lock().unwrap_or_else(PoisonError::into_inner);
         let before = std::mem::take(&mut *named);
         for site in sites {
-            let label = SiteLabel::of(&site.site);
+            let label = SiteLabel { site: site.site.clone() };
             self.up.get_or_create(&label).set(u64::from(site.is_online));
             self.offline.get_or_create(&label).set(u64::from(site.is_offline));
             self.last_contact.get_or_create(&label).set(site.last_contact);

@@ -17,6 +17,7 @@ use prometheus_client::registry::Registry;
 
 use super::ClientTotals;
 use super::mesh_levels::{MeshGauges, MeshLevels};
+use super::traffic::{TrafficCounters, TrafficNumbers};
 
 /// A word from the program itself, as a label value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -194,6 +195,8 @@ pub struct Metrics {
     callback: OnceLock<Callback>,
     proxy: ProxyLevels,
     proxy_callback: OnceLock<Box<dyn Fn() -> ProxyNumbers + Send + Sync>>,
+    traffic: TrafficCounters,
+    traffic_callback: OnceLock<Box<dyn Fn() -> TrafficNumbers + Send + Sync>>,
 }
 
 #[derive(Default)]
@@ -269,6 +272,8 @@ impl Metrics {
             callback: OnceLock::new(),
             proxy: ProxyLevels::default(),
             proxy_callback: OnceLock::new(),
+            traffic: TrafficCounters::default(),
+            traffic_callback: OnceLock::new(),
         };
         metrics.register_http();
         metrics.register_upkeep();
@@ -276,6 +281,7 @@ impl Metrics {
         metrics.mesh.register(&mut metrics.registry);
         metrics.replication.register(&mut metrics.registry);
         metrics.outage.register(&mut metrics.registry);
+        metrics.traffic.register(&mut metrics.registry);
         metrics.register_proxy();
         metrics
     }
@@ -356,6 +362,11 @@ impl Metrics {
         let _ = self.proxy_callback.set(Box::new(callback));
     }
 
+    /// Sets the source of the traffic counters. The first callback stays.
+    pub fn watch_traffic(&self, callback: impl Fn() -> TrafficNumbers + Send + Sync + 'static) {
+        let _ = self.traffic_callback.set(Box::new(callback));
+    }
+
     /// Where the gauges of the store come from. The first callback stays.
     pub fn watch(&self, callback: impl Fn() -> Gauges + Send + Sync + 'static) {
         let _ = self.callback.set(Box::new(callback));
@@ -433,6 +444,9 @@ impl Metrics {
         if let Some(callback) = self.proxy_callback.get() {
             self.proxy.set(&callback());
         }
+        if let Some(callback) = self.traffic_callback.get() {
+            self.traffic.set(&callback());
+        }
         self.bytes_out.inner().fetch_max(self.content_out.get() + self.other_out.get(), Ordering::Relaxed);
         let mut out = String::with_capacity(16 * 1024);
         // Writing to a string fails only if an encoder does, and ours don't.
@@ -507,7 +521,12 @@ mod tests {
         metrics.authentication("refused");
         metrics.watch(|| Gauges { blobs: 7, read_only: true, task_panics: 2, ..Gauges::default() });
         let standings = [("in", 3), ("suspended", 0), ("lapsed", 1), ("ended", 0)];
-        metrics.mesh(&MeshLevels { standings, links: [("quic", 2), ("tcp", 0)], fresh: 3, ..MeshLevels::default() });
+        metrics.mesh(&MeshLevels {
+            standings,
+            links: [("quic", 2), ("tcp", 0), ("relay", 0)],
+            fresh: 3,
+            ..MeshLevels::default()
+        });
         let text = metrics.render();
         assert!(text.contains(r#"portolan_mesh_sites{standing="lapsed"} 1"#), "{text}");
         assert!(text.contains(r#"portolan_mesh_links{path="quic"} 2"#), "{text}");

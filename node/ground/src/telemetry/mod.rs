@@ -10,6 +10,7 @@ pub mod metrics;
 mod outage_levels;
 mod replication_levels;
 pub mod request_id;
+mod traffic;
 
 pub use client_totals::ClientTotals;
 pub use mesh_levels::{MeshLevels, SiteLevels};
@@ -17,3 +18,4 @@ pub use metrics::{Gauges, Metrics, ProxyNumbers, UpstreamNumbers};
 pub use outage_levels::OutageLevels;
 pub use replication_levels::ReplicationLevels;
 pub use request_id::RequestIds;
+pub use traffic::{TrafficLabels, TrafficNumbers};

@@ -6,6 +6,8 @@ use std::sync::PoisonError;
 use ground::cost::Mutex;
 use mesh::link::{Link, LinkTransport};
 use protocol::transfer::TransferClass;
+use wire::traffic::SiteTraffic;
+pub use wire::traffic::{TrafficCount, TrafficDirection, TrafficLink};
 
 use super::Fetch;
 
@@ -14,45 +16,6 @@ const MAX_PEERS: usize = 256;
 
 /// The name of all further peers.
 const OTHERS: &str = "(others)";
-
-/// The kind of link over which bytes move, the cheapest first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TrafficLink {
-    /// To a site with the same label `uplink`.
-    Lan,
-    /// To another site with the same label `region`, or none.
-    Region,
-    /// To a site of another region.
-    Remote,
-    /// To a site, through a circuit at a third one.
-    Relay,
-    /// To an upstream registry.
-    Upstream,
-}
-
-/// The direction of bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TrafficDirection {
-    /// To this site.
-    Received,
-    /// From this site.
-    Sent,
-}
-
-/// One counter.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TrafficCount {
-    /// The site or the upstream.
-    pub peer: String,
-    /// The direction.
-    pub direction: TrafficDirection,
-    /// The kind of link.
-    pub link: TrafficLink,
-    /// The urgency.
-    pub class: TransferClass,
-    /// The bytes of content, without protocol overhead.
-    pub bytes: u64,
-}
 
 type Kind = (TrafficDirection, TrafficLink, TransferClass);
 
@@ -85,16 +48,27 @@ impl Fetch {
     pub fn traffic(&self) -> Vec<TrafficCount> {
         let mut all = Vec::new();
         for (peer, counts) in &*self.0.transfers.traffic.0.lock().unwrap_or_else(PoisonError::into_inner) {
-            let count = |(&(direction, link, class), &bytes)| TrafficCount {
+            let count = |(&(direction, link, class), &bytes): (&Kind, &u64)| TrafficCount {
                 peer: peer.clone(),
                 direction,
                 link,
-                class,
+                class: class.into(),
                 bytes,
             };
             all.extend(counts.iter().map(count));
         }
         all
+    }
+
+    /// All counters, with the bytes saved on the uplink and those relayed for other sites.
+    #[must_use]
+    pub fn site_traffic(&self) -> SiteTraffic {
+        let counts = self.traffic();
+        let saved =
+            counts.iter().filter(|it| it.direction == TrafficDirection::Received && it.link == TrafficLink::Lan);
+        let saved_on_uplink = saved.map(|count| count.bytes).sum();
+        let relayed = self.0.parts.site.member().map_or(0, |member| member.relayed_bytes());
+        SiteTraffic { counts, saved_on_uplink, relayed }
     }
 
     /// Bytes of manifests and blobs that came from other sites.

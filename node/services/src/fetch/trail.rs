@@ -256,6 +256,9 @@ impl TransferRecord {
             source: step.source.to_string(),
             why: format!("{}.", step.ground.sentence()),
             outcome: self.words(step),
+            bytes: step.sent,
+            link: step.link,
+            class: None,
         };
         Transfer {
             at: self.at,

@@ -8,7 +8,7 @@ use protocol::record::governed::Entity;
 use protocol::record::{GrantAction, ScopeId};
 use serde_json::json;
 use wire::membership::{PendingJoins, RemovalPreview, RemovedSite, SecretsToRotate};
-use wire::sites::{MeshOverview, SitePing, SiteReachability};
+use wire::sites::{CongestionControl, MeshOverview, SitePing, SiteReachability};
 
 use super::Registry;
 use super::forwarded_changes::UndoProgress;
@@ -32,7 +32,8 @@ impl Registry {
 
     /// The mesh as this site sees it.
     pub async fn mesh(&self, _permit: &AdminPermit) -> MeshOverview {
-        self.mesh.shown().await
+        let control = CongestionControl { quic: mesh::link::QUIC_CONTROLLER.into(), tcp: mesh::tcp_controller() };
+        MeshOverview { congestion_control: Some(control), ..self.mesh.shown().await }
     }
 
     /// Whether this site is about to leave its mesh: until that is decided nothing is changed here.

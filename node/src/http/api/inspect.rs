@@ -5,6 +5,7 @@ use http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X
 use protocol::Digest;
 use wire::history::HistoryEntry;
 use wire::inspect::{DiskUsage, ImageContents, RepositoryTag, TransferList, UpstreamUsage};
+use wire::traffic::SiteTraffic;
 
 use super::ask::Ask;
 use super::content::{reference, repository, tags};
@@ -41,6 +42,9 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
     "listTransfers" => transfers(ask).await,
         get("/mesh/node/transfers", "mesh", Administrator, "This node's recent downloads, and why each came from where it did.")
             .with(&[Param::text("repository", Names::Image), Param::text("digest", Names::Nothing), LIMIT]).gives(of::<TransferList>).surveys();
+    "getTraffic" => Ask::json(&ask.call.registry().traffic(ask.administrator()?)),
+        get("/mesh/node/traffic", "mesh", Administrator, "The bytes that this node has received and sent, by peer, link and class.")
+            .gives(of::<SiteTraffic>);
     "listUpstreamUsage" => Ask::json(&ask.call.registry().upstream_usage(ask.system()?, &ask.sight())),
         get("/mesh/upstreams", "mesh", on_system(Resource::Registry, List), "The health and use of each upstream at this node.")
             .gives(of::<Vec<UpstreamUsage>>).surveys();

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::Edge;
 use super::asking::{PILOT, basic_of};
 use super::cached::hub;
+use crate::telemetry::{TrafficLabels, TrafficNumbers};
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const TAR: &str = "application/vnd.oci.image.layer.v1.tar";
@@ -278,6 +279,34 @@ async fn transfers_tell_which_upstreams_were_asked_and_end_with_their_project() 
     assert_eq!(edge.order("DELETE", "/mesh/projects/both", Value::Null).await.status, 200);
     assert_eq!(edge.order("POST", "/projects", project).await.status, 201);
     assert_eq!(edge.transfers("").await, json!([]));
+}
+
+#[tokio::test]
+async fn only_administrators_see_traffic_by_source() {
+    let (_far, edge, _) = hub().await;
+    edge.pull_all("hub/open/app", "v1").await;
+    let bytes: u64 = edge.transfers("").await.as_array().unwrap().iter().map(|it| it["size"].as_u64().unwrap()).sum();
+    assert!(bytes > 0);
+    let count =
+        json!({ "peer": "there", "direction": "received", "link": "upstream", "class": "pull", "bytes": bytes });
+    let expected = json!({ "counts": [count], "saved_on_uplink": 0, "relayed": 0 });
+    assert_eq!(edge.looked_at("/mesh/node/traffic").await, expected);
+
+    let why = "/mesh/projects/hub/why-pull?image=hub/open/app:v1";
+    let sources = edge.looked_at(why).await["downloads"]["sources"].take();
+    let shown = ["source", "link", "bytes"].map(|key| column(&sources, key));
+    assert_eq!(shown, [json!(["there"]), json!(["upstream"]), json!([bytes])]);
+    assert_eq!(edge.looked_at(&why.replace(":v1", ":v2")).await["downloads"]["sources"], json!([]));
+    assert_eq!(edge.seen_by("", why).await["downloads"], Value::Null);
+
+    // `Edge` has metrics of its own, which watch nothing.
+    let counts = vec![(TrafficLabels::new("there", "received", "upstream", "pull"), bytes)];
+    edge.app.metrics().watch_traffic(move || TrafficNumbers { counts: counts.clone(), ..TrafficNumbers::default() });
+    let series = r#"portolan_transfer_bytes_total{peer="there",direction="received",link="upstream",class="pull"}"#;
+    let metrics = String::from_utf8(edge.admin("GET", "/metrics", "", b"").await.body).unwrap();
+    assert!(metrics.contains(&format!("{series} {bytes}\n")), "{metrics}");
+    let metrics = String::from_utf8(edge.send("GET", "/metrics", "", b"").await.body).unwrap();
+    assert!(metrics.contains("portolan_uplink_saved_bytes_total 0") && !metrics.contains("peer="), "{metrics}");
 }
 
 #[tokio::test]

@@ -144,6 +144,7 @@ impl Site {
             ca: self.certificates.authority().map(|authority| authority.root()),
             https: self.https.get().map(|source| source.status()),
             sites,
+            congestion_control: None,
         };
         // Who left knows that it did.
         let me = self.store.meta().author();
@@ -252,7 +253,7 @@ impl Site {
         };
         MeshLevels {
             standings: ["in", "suspended", "lapsed", "ended"].map(|word| (word, count(&|site| site.standing == word))),
-            links: ["quic", "tcp"].map(|word| (word, count(&|site| site.path.as_deref() == Some(word)))),
+            links: ["quic", "tcp", "relay"].map(|word| (word, count(&|site| site.path.as_deref() == Some(word)))),
             limited: ["near", "slowed", "full"]
                 .map(|word| (word, count(&|site| site.record_limit.as_ref().is_some_and(|limit| limit.state == word)))),
             sites: shown.sites.iter().filter(|site| site.state() != SiteState::Removed).map(site).collect(),
@@ -302,6 +303,7 @@ mod tests {
 
     fn notes(alone: Option<u64>, refused_by: &[&str], sites: Vec<SiteOverview>) -> Vec<String> {
         let mut shown = MeshOverview {
+            congestion_control: None,
             level: 1,
             level_held_back_by: Vec::new(),
             root: String::new(),

@@ -1,10 +1,12 @@
 //! The recent downloads of this node, each with the image that it belongs to.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use protocol::{Digest, Reference, RepositoryName, Tag};
-use wire::inspect::TransferList;
+use wire::inspect::{TransferList, TriedSource};
+use wire::traffic::{DownloadSource, ImageDownloads, SiteTraffic, TrafficLink};
 
 use crate::fetch::TransferSubject;
 use crate::policy::AdminPermit;
@@ -73,6 +75,34 @@ impl Registry {
         Ok(list)
     }
 
+    /// The sources of the recent downloads of the image that a tag names: a pushed one, or else the `cached` one.
+    ///
+    /// # Errors
+    /// As [`Self::transfers`].
+    pub async fn image_downloads(
+        &self,
+        permit: &AdminPermit,
+        repository: &RepositoryName,
+        tag: &Tag,
+        cached: Option<Digest>,
+    ) -> Result<ImageDownloads, ShelfError> {
+        let pushed = self.store.meta().artifact(repository, &Reference::Tag(tag.clone())).await;
+        let digest = pushed.map_err(InternalFault::from)?.map(|artifact| artifact.digest).or(cached);
+        // Without a digest the filter would match the whole repository.
+        let limit = if digest.is_some() { usize::MAX } else { 0 };
+        let list =
+            self.transfers(permit, &TransferFilter { repository: Some(repository.clone()), digest, limit }).await?;
+        let sources = sum_by_source(list.transfers.into_iter().flat_map(|transfer| transfer.tried));
+        let saved_on_uplink = sources.iter().filter(|it| it.link == TrafficLink::Lan).map(|it| it.bytes).sum();
+        Ok(ImageDownloads { sources, saved_on_uplink, since: list.since })
+    }
+
+    /// The bytes that this site has received, sent and relayed since the node started.
+    #[must_use]
+    pub fn traffic(&self, _permit: &AdminPermit) -> SiteTraffic {
+        self.fetch.site_traffic()
+    }
+
     async fn label(&self, name: &RepositoryName, manifest: &Digest) -> Result<Label, InternalFault> {
         breathe().await;
         let (meta, place) = (self.store.meta(), self.mirror.place(name));
@@ -86,4 +116,18 @@ impl Registry {
         }
         Ok(Label { tag: None, index })
     }
+}
+
+/// Sums bytes by source, link and class, the largest first. Sources that sent nothing are left out.
+fn sum_by_source(tried: impl Iterator<Item = TriedSource>) -> Vec<DownloadSource> {
+    let mut sums = BTreeMap::<_, u64>::new();
+    for TriedSource { source, link, class, bytes, .. } in tried {
+        if let Some(link) = link.filter(|_| bytes > 0) {
+            *sums.entry((source, link, class)).or_default() += bytes;
+        }
+    }
+    let mut sources: Vec<_> =
+        sums.into_iter().map(|((source, link, class), bytes)| DownloadSource { source, link, class, bytes }).collect();
+    sources.sort_by_key(|source| Reverse(source.bytes));
+    sources
 }

@@ -103,6 +103,16 @@ async fn explain(ask: &Ask<'_>, outage: Option<String>) -> Result<Response, Erro
     let upstreams: Vec<_> =
         why.upstreams.iter().map(|(name, rests)| PullUpstream { name: name.clone(), left_alone: *rests }).collect();
     let known = why.plan.as_ref().and_then(|plan| plan.known);
+    let downloads = match ask.call.gate().permit_administration(&ask.call.principal) {
+        Ok(admin) => {
+            let (repository, tag, cached) = (repository.clone(), tag.clone(), known.map(|(digest, _)| digest));
+            let sum = surveys::answer(ask.call, move |call| async move {
+                Ok(call.registry().image_downloads(&admin, &repository, &tag, cached).await?)
+            });
+            Some(Box::pin(sum).await?)
+        }
+        Err(_) => None,
+    };
     Ask::json(&PullExplanation {
         image: format!("{repository}:{tag}"),
         upstreams,
@@ -113,5 +123,6 @@ async fn explain(ask: &Ask<'_>, outage: Option<String>) -> Result<Response, Erro
         fallback: local.fallback,
         then,
         outage,
+        downloads,
     })
 }

@@ -63,6 +63,7 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "listSiteProjects",
     "getSession",
     "getSeries",
+    "getTraffic",
     "getNodeConfiguration",
     "getScanAllSchedule",
     "getLatestScanAllMetrics",
