@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use protocol::Digest;
 use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
 use protocol::transfer::{ARRIVAL_WAIT, RangeEnd, RangeRequest, RangeScheduler, SlotRequest, UploadSlots};
 use protocol::tree::GROUP;
 
@@ -297,7 +298,7 @@ impl Run {
         let available = Some(self.sites[pair.0].scheduler.prefix()).filter(|it| *it < self.size).unwrap_or(u64::MAX);
         let slot = SlotRequest {
             peer: key(pair.1),
-            blob: self.blob,
+            blob: (ScopeId([0; 32]), self.blob),
             size: self.size,
             state: request.state,
             length: request.range.end - request.range.start,

@@ -93,13 +93,15 @@ pub struct SwarmTerms {
     pub state: ReceiverState,
     /// The rate at which the asker serves others; 0 if it does not.
     pub upload: u64,
+    /// Whether only a part of the blob is wanted.
+    pub is_part: bool,
 }
 
 impl Default for SwarmTerms {
     /// The terms of a site of 0.3.0.
     fn default() -> Self {
         let state = ReceiverState { insists: true, ..ReceiverState::default() };
-        Self { supply: Supply::Stored, class: TransferClass::Pull, state, upload: 0 }
+        Self { supply: Supply::Stored, class: TransferClass::Pull, state, upload: 0, is_part: false }
     }
 }
 

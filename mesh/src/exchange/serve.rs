@@ -17,11 +17,11 @@ use protocol::tree::{GROUP, NODE, outboard_len};
 use protocol::{Digest, canonical};
 use tokio::sync::{OnceCell, Semaphore};
 
-use super::PeerBlobRequest;
 use super::message::{
     BlobOffer, HAVE, MAX_ASKED, MAX_LIST, Question, RANGE, Supply, SwarmTerms, VERSION, Verdict, WANT, Want, said,
 };
 use super::uploads::Uploads;
+use super::{PeerBlobRequest, SWARM_VERSION};
 use crate::guard::Guard;
 use crate::link::{CloseCode, Exchange, Link, LinkEnd, Send, StreamError};
 use crate::pace::{Bucket, RateLimit};
@@ -226,8 +226,9 @@ impl Answers {
         self.slots[class as usize].acquire().await.map_err(|_| Stopped::Gone)
     }
 
-    /// Orders the answer among the others of its link: small blobs, then pulls, then replication, each by arrival.
-    fn prioritise(&self, to: &Send, number: u32, class: TransferClass, size: u64) {
+    /// Orders the answer among the others of its link: small blobs and parts that a client waits for, then pulls, then
+    /// replication, each by arrival. Sites of 0.3.0 ask for ranges too long to wait behind, so theirs take turns.
+    fn prioritise(&self, to: &Send, number: u32, &SwarmTerms { class, is_part, .. }: &SwarmTerms, size: u64) {
         let (now, mut last_pull) =
             (self.link.clock().monotonic(), self.last_pull.lock().unwrap_or_else(PoisonError::into_inner));
         if size <= GROUP as u64 {
@@ -235,7 +236,10 @@ impl Answers {
         } else if class == TransferClass::Pull {
             *last_pull = Some(now);
         }
-        to.set_priority(-1 - ((class as i32) << 30) - (number % (1 << 29)) as i32);
+        if !is_part || class != TransferClass::Pull {
+            let place = if self.link.version() < SWARM_VERSION { 0 } else { number % (1 << 29) };
+            to.set_priority(-1 - ((class as i32) << 30) - place as i32);
+        }
         self.link.prepare_bulk(last_pull.is_some_and(|at| now < at + URGENT_FOR));
     }
 }
@@ -347,7 +351,8 @@ async fn give(answers: &Answers, number: u32, request: &PeerBlobRequest, mut to:
             return Err(Verdict::OtherRoot);
         }
         let (BlobOffer { size, available, .. }, round_trip) = (offer, link.round_trip());
-        let (peer, blob, length, is_last) = (link.peer(), request.digest, request.length, range.end >= size);
+        let (peer, blob, length, is_last) =
+            (link.peer(), (request.scope, request.digest), request.length, range.end >= size);
         let slot = SlotRequest { peer, blob, size, state, length, is_last, upload, available, round_trip };
         giver
             .uploads
@@ -357,7 +362,7 @@ async fn give(answers: &Answers, number: u32, request: &PeerBlobRequest, mut to:
     let verdict = found.as_ref().map_or_else(|verdict| *verdict, |(.., verdict)| *verdict);
     send(link, &mut to, canonical::encode(&verdict).into()).await?;
     if let Some((copy, size, _)) = found.ok().filter(|_| !range.is_empty()) {
-        answers.prioritise(&to, number, class, size);
+        answers.prioritise(&to, number, &request.terms, size);
         let mut sender = PieceSender { answers, to: &mut to, class, sent: 0 };
         match copy {
             LocalCopy::Stored(_) => sender.stored(request.digest, size, &range).await?,

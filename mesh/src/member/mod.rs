@@ -33,7 +33,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -299,7 +299,8 @@ pub struct MeshMember {
     nat: Arc<Nat>,
     dials: Mutex<BTreeMap<NodeKey, Arc<Dialling>>>,
     usage: usage::AuthorUsage,
-    giver: Arc<BlobServer>,
+    /// Weak, since it holds the node, which holds this handle.
+    giver: Weak<BlobServer>,
 }
 
 impl MeshMember {
@@ -315,7 +316,7 @@ impl MeshMember {
         let tasks = Tasks::default();
         let (events, queue) = mpsc::channel(EVENTS);
         let (network, clock) = (Arc::clone(&parts.network), Arc::clone(&parts.clock));
-        let giver = Arc::clone(&parts.giver);
+        let giver = Arc::downgrade(&parts.giver);
         if let Some(beacon) = parts.beacon {
             let speaker =
                 BeaconIdentity { secret: parts.secret.clone(), mesh: parts.mesh, clock: Arc::clone(&clock), guards };
@@ -444,7 +445,7 @@ impl MeshMember {
     /// See [`BlobServer::upload_rate`].
     #[must_use]
     pub fn upload_rate(&self) -> u64 {
-        self.giver.upload_rate()
+        self.giver.upgrade().map_or(0, |giver| giver.upload_rate())
     }
 
     /// Whether a record has come here.

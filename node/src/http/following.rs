@@ -23,6 +23,7 @@ struct Part {
     end: u64,
     /// Whether the blob ends with it.
     is_last: bool,
+    is_begun: bool,
 }
 
 /// See the module.
@@ -48,7 +49,7 @@ impl std::fmt::Debug for Following {
 impl Following {
     pub(super) fn new(follower: DownloadReader, pieces: Vec<Piece>, blocks: &Blocks, scope: &TaskScope) -> Self {
         let (left, size) = (pieces.iter().map(Piece::len).sum(), follower.size());
-        let (part, pieces) = (Part { at: 0, end: 0, is_last: false }, pieces.into_iter());
+        let (part, pieces) = (Part { at: 0, end: 0, is_last: false, is_begun: false }, pieces.into_iter());
         Self {
             follower: Some(follower),
             step: None,
@@ -74,7 +75,8 @@ impl Following {
                     return Poll::Ready(Some(Ok(text)));
                 }
                 Some(Piece::Part(part)) => {
-                    self.part = Part { at: part.start, end: part.end + 1, is_last: part.end + 1 >= self.size };
+                    self.part =
+                        Part { at: part.start, end: part.end + 1, is_last: part.end + 1 >= self.size, is_begun: false };
                 }
             }
         }
@@ -86,7 +88,7 @@ impl Following {
         self.step = None;
         Poll::Ready(Some(read.map(|(follower, bytes)| {
             self.follower = Some(follower);
-            self.part.at += bytes.len() as u64;
+            (self.part.at, self.part.is_begun) = (self.part.at + bytes.len() as u64, true);
             self.left -= bytes.len() as u64;
             bytes
         })))
@@ -100,7 +102,10 @@ async fn next(
     blocks: Blocks,
     scope: TaskScope,
 ) -> Result<(DownloadReader, Bytes), BodyError> {
-    let Part { at, end, is_last } = part;
+    let Part { at, end, is_last, is_begun } = part;
+    if !is_begun && let Some(bytes) = follower.read_ahead(at..end).await {
+        return Ok((follower, bytes));
+    }
     // A part with the end in it is never whole before the digest is verified. Any other is given when it is.
     let to = follower.beyond(if is_last { at } else { follower.size() - 1 }).await?.min(end);
     let Some(file) = follower.file().cloned() else { return Err(io::Error::from(io::ErrorKind::NotFound).into()) };

@@ -12,6 +12,7 @@ use super::{ReceiverState, Referral, SMALL_BLOB};
 use crate::Digest;
 use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
+use crate::record::ScopeId;
 
 /// Most slots of one blob, and the factor by which their number changes at most in one step.
 const MAX_SLOTS: usize = 64;
@@ -59,8 +60,8 @@ const DRAWS: usize = 8;
 pub struct SlotRequest {
     /// The site that asks.
     pub peer: NodeKey,
-    /// The blob.
-    pub blob: Digest,
+    /// The blob, and the scope under which it is requested. Receivers of other scopes must not learn of each other.
+    pub blob: (ScopeId, Digest),
     /// Its size.
     pub size: u64,
     /// The state of the site's transfer.
@@ -179,7 +180,7 @@ struct Period {
 /// See the module.
 #[derive(Debug)]
 pub struct UploadSlots {
-    swarms: BTreeMap<Digest, Swarm>,
+    swarms: BTreeMap<(ScopeId, Digest), Swarm>,
     receivers: usize,
     /// Slots of each blob; `None` while the capacity is measured.
     limit: Option<usize>,
@@ -245,6 +246,7 @@ impl UploadSlots {
         self.sweep(now);
         let SlotRequest { peer, blob, upload, state: ReceiverState { progress, parent, lost_parent, insists }, .. } =
             *request;
+        let progress = progress.min(request.size);
         let is_tracked = self.swarms.get(&blob).is_some_and(|swarm| swarm.receivers.contains_key(&peer));
         let has_room =
             self.receivers < MAX_RECEIVERS && (self.swarms.len() < MAX_BLOBS || self.swarms.contains_key(&blob));
@@ -379,7 +381,7 @@ mod tests {
                 let state = ReceiverState { progress: step * 100_000, parent, ..ReceiverState::default() };
                 let request = SlotRequest {
                     peer,
-                    blob,
+                    blob: (ScopeId([0; 32]), blob),
                     size,
                     state,
                     length: 1,

@@ -134,7 +134,8 @@ impl Nat {
         let tcp = endpoint.and_then(|endpoint| endpoint.local_tcp_addr()).map(PeerAddress::Tcp);
         let own: Vec<String> = quic.iter().chain(&tcp).map(ToString::to_string).collect();
         let mut ports = Vec::new();
-        for text in self.services.fields().addresses.iter().chain(&own) {
+        let advertised = self.services.upgrade().map(|services| services.fields().addresses).unwrap_or_default();
+        for text in advertised.iter().chain(&own) {
             let Some(port) = text.rsplit(':').next().and_then(|port| port.parse().ok()) else { continue };
             let at = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
             // A host name stands for both transports.

@@ -12,7 +12,7 @@ mod transport;
 mod upnp;
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use protocol::identity::NodeKey;
@@ -73,7 +73,8 @@ pub(super) struct Nat {
     me: NodeKey,
     network: Arc<dyn Network>,
     store: Arc<dyn RecordStore>,
-    services: Arc<dyn Services>,
+    /// Weak, since it holds the node, which holds the member.
+    services: Weak<dyn Services>,
     clock: Arc<dyn Clock>,
     tasks: Tasks,
     events: mpsc::Sender<Event>,
@@ -95,7 +96,7 @@ impl Nat {
             me,
             network: Arc::clone(network),
             store: Arc::clone(store),
-            services: Arc::clone(services),
+            services: Arc::downgrade(services),
             clock: Arc::clone(clock),
             tasks: tasks.clone(),
             events: events.clone(),

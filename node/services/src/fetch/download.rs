@@ -243,7 +243,9 @@ impl Inner {
             // The table of downloads has a receiver too.
             let is_awaited = progress.state.receiver_count() > 1
                 || progress.sharing.get().asked.is_some_and(|at| now < at + STILL_ASKING);
-            let is_worth_waiting = is_awaited && pace.borrow().is_none() && sources.iter().any(|it| it.awaits_link());
+            // An upstream would be asked again with each attempt.
+            let may_wait = pace.borrow().is_none() && !matches!(wanted.ground, FetchBasis::Upstream(_));
+            let is_worth_waiting = is_awaited && may_wait && sources.iter().any(|it| it.awaits_link());
             if !is_worth_waiting || now > advanced.0 + PATIENCE {
                 return Err(why);
             }
@@ -272,7 +274,7 @@ impl Inner {
             return Ok(Err(SourceError::Broken(why)));
         }
         let coming = |to| State::Coming { blob: OpenBlob { file: Arc::clone(&desk.file), size }, to };
-        progress.sharing.get().proof = pieces.proof().map(Arc::new);
+        progress.sharing.get().resumes(pieces.proof(), from);
         tell.send_replace(coming(from));
         trail.identify(wanted.digest, size);
         let (mut pipe, mut skip, mut at) = (self.pump(pieces), from - at, from);

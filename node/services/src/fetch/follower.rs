@@ -6,7 +6,7 @@ use protocol::seam::File;
 use protocol::tree::GROUP;
 
 use super::download::State;
-use super::{ContentSource, Download, FetchError};
+use super::{ContentSource, Download, Fetch, FetchError};
 use storage::blobs::OpenBlob;
 
 /// A blob while it comes. Cheap to clone.
@@ -14,7 +14,7 @@ use storage::blobs::OpenBlob;
 pub struct DownloadReader {
     download: Download,
     /// The sources of this reader, for ranges that it wants ahead of the download.
-    sources: Vec<Arc<dyn ContentSource>>,
+    sources: Option<(Fetch, Vec<Arc<dyn ContentSource>>)>,
     size: u64,
     /// The file its bytes are in, once there is one.
     file: Option<Arc<dyn File>>,
@@ -40,15 +40,15 @@ impl DownloadReader {
 
     /// One that begins before the first byte, of a blob whose length is known.
     pub(super) const fn early(download: Download, size: u64) -> Self {
-        Self { download, sources: Vec::new(), size, file: None }
+        Self { download, sources: None, size, file: None }
     }
 
-    pub(super) fn with_sources(self, sources: Vec<Arc<dyn ContentSource>>) -> Self {
-        Self { sources, ..self }
+    pub(super) fn with_sources(self, fetch: &Fetch, sources: Vec<Arc<dyn ContentSource>>) -> Self {
+        Self { sources: Some((fetch.clone(), sources)), ..self }
     }
 
-    pub(super) fn sources(&self) -> &[Arc<dyn ContentSource>] {
-        &self.sources
+    pub(super) const fn sources(&self) -> Option<&(Fetch, Vec<Arc<dyn ContentSource>>)> {
+        self.sources.as_ref()
     }
 
     /// The download that it follows.

@@ -253,7 +253,7 @@ impl Fetch {
             () = early, if size.is_some() => DownloadReader::early(download, size.unwrap_or_default()),
             () = late => return Err(FetchError::Unreachable(format!("no data arrived within {} s", begins.as_secs()))),
         };
-        Ok(reader.with_sources(sources))
+        Ok(reader.with_sources(self, sources))
     }
 
     fn join(
@@ -315,6 +315,12 @@ impl Fetch {
     #[must_use]
     pub fn running(&self) -> usize {
         self.0.downloads().len()
+    }
+
+    /// The sum of their known sizes.
+    #[must_use]
+    pub fn running_bytes(&self) -> u64 {
+        self.0.downloads().values().filter_map(|it| it.download.wanted.size).fold(0, u64::saturating_add)
     }
 }
 

@@ -42,7 +42,7 @@ pub(super) struct Peers {
 /// The experience of one download with its sources.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// The sites that gave bytes: the root that they named, and whether they claimed to have checked the digest.
+    /// The sites that gave bytes: the one root under which all came, and whether they claimed to have checked the digest.
     pub(super) gave: BTreeMap<NodeKey, (Option<ContentRoot>, bool)>,
     /// The bytes that they gave.
     pub(super) bytes: u64,
@@ -56,6 +56,17 @@ pub(super) struct History {
     pub(super) failed: BTreeSet<NodeKey>,
     /// Whether a new search would end at another site.
     pub(super) has_another: bool,
+}
+
+impl History {
+    /// Notes whether a search has reached a site. One that was a source before is waited for.
+    pub(super) fn answered(&mut self, site: NodeKey, is_reached: bool) {
+        if is_reached {
+            self.cut_off.remove(&site);
+        } else if self.gave.contains_key(&site) || self.failed.contains(&site) {
+            self.cut_off.insert(site);
+        }
+    }
 }
 
 /// One search for a source.
@@ -149,9 +160,9 @@ impl Peers {
     }
 
     /// The terms of a request now.
-    pub(super) fn terms(&self, state: ReceiverState) -> SwarmTerms {
+    pub(super) fn terms(&self, state: ReceiverState, is_part: bool) -> SwarmTerms {
         let upload = if self.fetch.is_metered_here() { 0 } else { self.member.upload_rate() };
-        SwarmTerms { supply: Supply::Stored, class: self.throttle.class(), state, upload }
+        SwarmTerms { supply: Supply::Stored, class: self.throttle.class(), state, upload, is_part }
     }
 
     /// Opens the bytes from `bytes.start` on; `bytes.end` is `u64::MAX` for all of them. Only a whole blob is fetched
@@ -181,7 +192,7 @@ impl Peers {
             root: wanted.root,
             offset: at,
             length: allowed.length,
-            terms: self.terms(ReceiverState { progress: at, insists: is_part, ..ReceiverState::default() }),
+            terms: self.terms(ReceiverState { progress: at, insists: is_part, ..ReceiverState::default() }, is_part),
         };
         let search = Search { wanted, project, request, trail };
         let found = match Box::pin(self.nearby(&search, !is_part)).await {
@@ -229,7 +240,7 @@ impl ContentSource for Peers {
     fn misled(&self, wanted: &WantedContent) {
         let History { gave, bytes, size, .. } = std::mem::take(&mut *self.history());
         let roots: BTreeSet<_> = gave.values().map(|(root, _)| *root).collect();
-        let is_proven = bytes >= size && roots.len() == 1;
+        let is_proven = bytes >= size && (gave.len() == 1 || roots.len() == 1 && !roots.contains(&None));
         for (site, (root, has_vouched)) in gave {
             if is_proven && has_vouched || !is_proven && (root.is_none() || root != wanted.root) {
                 tracing::warn!(site = self.fetch.0.parts.site.name_of(&site), digest = %wanted.digest, "a site sent the wrong blob");

@@ -8,8 +8,9 @@ use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 use wire::inspect::TransferKind;
 
-use super::source::{ContentStream, SourceError};
-use super::{DownloadReader, Fetch, TransferSubject};
+use super::paced::Throttle;
+use super::source::{ContentSource, ContentStream, SourceError};
+use super::{DownloadReader, Fetch, FetchBasis, TransferSubject};
 use crate::mesh::blobs::read_part;
 
 /// The longest such range, and the smallest blob for which one is worth a request of its own.
@@ -31,19 +32,20 @@ impl AsRef<[u8]> for Part {
     }
 }
 
-impl Fetch {
-    /// A range of a blob that is arriving, without waiting for the whole; `None` if it has to wait after all.
+impl DownloadReader {
+    /// A range of the blob, without waiting for the whole; `None` if it has to wait after all.
     ///
     /// Bytes from other sites are verified against the root in the records. Those of an upstream can't be verified before the
-    /// whole blob is here, and are passed on as the upstream gave them.
-    pub async fn read_ahead(&self, reader: &DownloadReader, range: Range<u64>) -> Option<Bytes> {
-        let (len, size, mut whole) = (range.end - range.start, reader.size(), reader.clone());
+    /// whole blob is here, and are passed on as they came.
+    pub async fn read_ahead(&self, range: Range<u64>) -> Option<Bytes> {
+        let (len, size, (fetch, sources)) = (range.end - range.start, self.size(), self.sources()?);
         if size < MIN_BLOB || len > MAX_PART.min(size / 4) {
             return None;
         }
+        let mut whole = self.clone();
         let part = async {
-            let _slot = Arc::clone(&self.0.part_slots).acquire_owned().await.ok()?;
-            Some(Bytes::from_owner(Part { bytes: self.read_range(reader, range).await?, _slot }))
+            let _slot = Arc::clone(&fetch.0.part_slots).acquire_owned().await.ok()?;
+            Some(Bytes::from_owner(Part { bytes: Box::pin(fetch.read_range(self, sources, range)).await?, _slot }))
         };
         tokio::select! {
             biased;
@@ -51,13 +53,23 @@ impl Fetch {
             part = part => part,
         }
     }
+}
 
-    async fn read_range(&self, reader: &DownloadReader, range: Range<u64>) -> Option<Vec<u8>> {
+impl Fetch {
+    async fn read_range(
+        &self,
+        reader: &DownloadReader,
+        sources: &[Arc<dyn ContentSource>],
+        range: Range<u64>,
+    ) -> Option<Vec<u8>> {
         let (wanted, len) = (&reader.download().wanted, usize::try_from(range.end - range.start).ok()?);
-        let root = reader.download().sharing.get().proof.as_ref().map(|proof| proof.root);
-        if let Some(file) =
-            reader.file().filter(|_| root.is_some() && root == wanted.root && range.end <= reader.written())
-        {
+        let is_upstream = matches!(wanted.ground, FetchBasis::Upstream(_));
+        let is_written = range.end <= reader.written();
+        let is_proven = {
+            let shared = reader.download().sharing.get();
+            shared.proof.as_ref().is_some_and(|it| Some(it.root) == wanted.root) && range.start >= shared.proven_from
+        };
+        if let Some(file) = reader.file().filter(|_| is_written && (is_proven || is_upstream)) {
             return read_part(&self.0.parts.scope, file, range.start, len)
                 .await
                 .ok()
@@ -67,7 +79,9 @@ impl Fetch {
         // A snapshotter reads thousands of ranges, which would push the downloads out of the log.
         let trail = self.begin_transfer(TransferSubject::of(wanted, TransferKind::Blob));
         trail.forget();
-        for source in reader.sources() {
+        // The sources of the download remember who gave its bytes.
+        let sites = if is_upstream { None } else { Some(self.site_sources(Throttle::default(), Vec::new())) };
+        for source in sites.as_deref().unwrap_or(sources) {
             let read = async {
                 let ContentStream { size, mut at, mut pieces } =
                     source.open_part(wanted, range.clone(), &trail).await?;

@@ -78,8 +78,16 @@ impl PeerSource {
     }
 
     async fn dial(&self) -> Result<Link, RequestError> {
+        // The dial outlasts this wait: over slow links a circuit takes longer, and the next attempt finds it.
+        let (member, site, scope) = (Arc::clone(&self.member), self.site, self.fetch.0.parts.scope.clone());
+        let dial = self.fetch.0.parts.scope.run("dial of a source", async move {
+            tokio::select! {
+                link = member.link(site) => link.map_err(|why| why.to_string()),
+                () = scope.stopping() => Err("this node is stopping".into()),
+            }
+        });
         let reached = tokio::select! {
-            reached = self.member.link(self.site) => reached.map_err(|why| why.to_string()),
+            reached = dial => reached.unwrap_or_else(|lost| Err(lost.to_string())),
             () = self.fetch.0.parts.clock.sleep(REACH) => Err("it does not answer".into()),
         };
         reached.map_err(|why| RequestError::Unreachable(format!("{} can't be reached: {why}", self.name)))

@@ -126,6 +126,7 @@ impl Peers {
         let (Search { wanted, project, request, trail }, pace) = (search, self.throttle.pace());
         let (clock, name) = (&self.fetch.0.parts.clock, |site: &NodeKey| self.fetch.0.parts.site.name_of(site));
         let mut candidates = self.fetch.sites_to_ask(&self.member, wanted, *project, pace.as_deref(), trail).await;
+        let was_cut_off = !self.history().cut_off.is_empty();
         let former: Vec<NodeKey> =
             self.history().cut_off.iter().copied().filter(|it| !candidates.contains(it)).collect();
         candidates.extend(former.into_iter().filter(|site| self.may_ask(site, wanted)));
@@ -137,8 +138,8 @@ impl Peers {
             if let Some(site) = next.next() {
                 waiting += 1;
                 trail.replied(&name(&site), SourceReply::Pending);
-                // Paced downloads mostly rest, and use no share.
-                self.ask_one(site, pace.is_none().then_some(*project), request.clone(), tell.clone());
+                // Paced downloads mostly rest, and a part must not wait for whole blobs: neither uses a share.
+                self.ask_one(site, (pace.is_none() && may_order).then_some(*project), request.clone(), tell.clone());
             } else if waiting == 0 {
                 break;
             }
@@ -152,9 +153,7 @@ impl Peers {
                 Some((site, answer)) = told.recv() => {
                     waiting -= 1;
                     trail.replied(&name(&site), SourceReply::of(&answer));
-                    if !matches!(answer, Err(SourceError::Unreachable(_))) {
-                        self.history().cut_off.remove(&site);
-                    }
+                    self.history().answered(site, !matches!(answer, Err(SourceError::Unreachable(_))));
                     match answer {
                         Ok(found) => {
                             // A site in between keeps a copy for the next one, which a circuit does not.
@@ -188,6 +187,10 @@ impl Peers {
             && let Some(found) = self.through_site_between(search, &lacking).await
         {
             return Ok(found);
+        }
+        if was_cut_off {
+            // A site that fetched for this one answers, although its own link is still down.
+            self.history().cut_off.extend(unreached.iter().chain(&away).take(ASKED));
         }
         // So may a site beyond the first few, or one that came back during the search.
         let roster = self.fetch.0.parts.site.records().present();

@@ -41,9 +41,21 @@ pub(super) struct Shared {
     /// The proof of the last group written, and the outboard of the groups before it.
     pub(super) proof: Option<Arc<Proof>>,
     pub(super) tree: Option<Arc<dyn File>>,
+    /// The offset from which all bytes were verified against the root of that proof.
+    pub(super) proven_from: u64,
     /// The time of the last request of a site.
     pub(super) asked: Option<Duration>,
     demand: Weak<DemandPace>,
+}
+
+impl Shared {
+    /// Notes that a source sends from `offset` on.
+    pub(super) fn resumes(&mut self, proof: Option<Proof>, offset: u64) {
+        if self.proof.as_ref().map(|it| it.root) != proof.as_ref().map(|it| it.root) {
+            self.proven_from = offset;
+        }
+        self.proof = proof.map(Arc::new);
+    }
 }
 
 impl Sharing {

@@ -60,8 +60,16 @@ struct Running {
     source: Arc<PeerSource>,
     allowed: Option<AllowedRange>,
     offer: Option<BlobOffer>,
+    is_poll: bool,
     has_data: bool,
     _cancel: oneshot::Sender<()>,
+}
+
+impl Drop for Running {
+    /// The bytes of a range that was answered and did not end well may have been on the link.
+    fn drop(&mut self) {
+        self.allowed.iter_mut().filter(|_| self.offer.is_some()).for_each(AllowedRange::forfeit);
+    }
 }
 
 type Channel<T> = (mpsc::Sender<T>, mpsc::Receiver<T>);
@@ -172,15 +180,23 @@ impl Stripes {
             return self.scheduler.ended(id, RangeEnd::Failed, self.peers.now());
         };
         allowed.iter_mut().for_each(|allowed| allowed.shorten(length));
-        let mut terms = self.peers.terms(range.state);
+        let mut terms = self.peers.terms(range.state, self.request.terms.is_part);
         // A LAN has room for all, and a part is needed at once.
-        terms.state.insists |=
-            self.request.terms.state.insists || self.peers.fetch.link_to(&source.site) == TrafficLink::Lan;
+        terms.state.insists |= terms.is_part || self.peers.fetch.link_to(&source.site) == TrafficLink::Lan;
         let offset = range.range.start - range.range.start % GROUP as u64;
         let request = PeerBlobRequest { offset, length, terms, ..self.request.clone() };
         let ((_cancel, cancelled), events) = (oneshot::channel(), self.events.0.clone());
-        self.running
-            .insert(id, Running { source: Arc::clone(&source), allowed, offer: None, has_data: false, _cancel });
+        self.running.insert(
+            id,
+            Running {
+                source: Arc::clone(&source),
+                allowed,
+                offer: None,
+                is_poll: length == 0,
+                has_data: false,
+                _cancel,
+            },
+        );
         self.peers.fetch.0.parts.scope.spawn("range of a blob", async move {
             tokio::select! {
                 outcome = Box::pin(receive(&source, &request, stream, (id, &events))) => drop(events.send((id, Event::Ended(outcome))).await),
@@ -232,7 +248,7 @@ impl Stripes {
                 // A site that is still receiving holds the last group back until it has checked the digest.
                 let vouches = offer.is_some_and(|offer| offer.is_stored() || at + len == offer.size);
                 let gave = history.gave.entry(source.site).or_insert((self.root, false));
-                *gave = (self.root, gave.1 || vouches);
+                *gave = (gave.0.filter(|root| Some(*root) == self.root), gave.1 || vouches);
                 history.bytes += len;
                 let link = source.link().map_or(TrafficLink::Remote, |link| self.peers.fetch.traffic_link(&link));
                 self.trail.received_from(&source.name, link, self.peers.throttle.class(), len);
@@ -241,10 +257,7 @@ impl Stripes {
             Event::Piece(..) => {}
             Event::Ended(outcome) => {
                 let Some(mut running) = self.running.remove(&id) else { return };
-                if outcome.is_err() && running.offer.is_some() {
-                    // Its bytes may have been on the link.
-                    running.allowed.iter_mut().for_each(AllowedRange::forfeit);
-                }
+                running.allowed.take_if(|_| outcome.is_ok());
                 let end = self.judge(&running, outcome);
                 self.scheduler.ended(id, end, now);
             }
@@ -254,7 +267,7 @@ impl Stripes {
     fn judge(&mut self, running: &Running, outcome: Result<Outcome, RequestError>) -> RangeEnd {
         let (PeerSource { site, name, .. }, mut history) = (&*running.source, self.peers.history());
         let is_starved = !running.has_data
-            && running.offer.is_some_and(|offer| offer.available <= self.scheduler.prefix() || self.helper.is_some())
+            && (!running.is_poll || running.offer.is_some_and(|offer| offer.available <= self.scheduler.prefix()))
             && self.scheduler.stalled_for(self.peers.now()) > STARVED;
         let error = match outcome {
             Ok(Outcome::Served) if is_starved && running.offer.is_some_and(|offer| !offer.is_stored()) => {

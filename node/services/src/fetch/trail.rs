@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use protocol::record::ScopeId;
+use protocol::transfer::TransferClass;
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
 use wire::inspect::{ContentOrigin, OriginKind, Transfer, TransferKind, TransferOutcome, TriedSource};
 
@@ -149,8 +150,9 @@ pub(super) struct Step {
     ground: SourceGround,
     pub(super) reply: SourceReply,
     sent: u64,
-    /// The link of its last bytes.
+    /// The link and the class of its last bytes.
     link: Option<TrafficLink>,
+    class: Option<TransferClass>,
 }
 
 /// One download, running or ended.
@@ -176,7 +178,7 @@ impl TransferRecord {
 
     pub(super) fn consider(&mut self, source: &str, ground: SourceGround, reply: SourceReply) {
         if self.steps.len() < MAX_STEPS && self.steps.iter().all(|step| *step.source != *source) {
-            self.steps.push(Step { source: source.into(), ground, reply, sent: 0, link: None });
+            self.steps.push(Step { source: source.into(), ground, reply, sent: 0, link: None, class: None });
         }
     }
 
@@ -196,10 +198,11 @@ impl TransferRecord {
     }
 
     /// The source that has sent most counts as the sender, until it fails.
-    pub(super) fn received(&mut self, source: &str, link: TrafficLink, bytes: u64) {
+    pub(super) fn received(&mut self, source: &str, link: TrafficLink, class: TransferClass, bytes: u64) {
         let Some(at) = self.steps.iter().position(|step| *step.source == *source) else { return };
         let step = &mut self.steps[at];
         (step.sent, step.link, step.reply) = (step.sent + bytes, Some(link), SourceReply::Sends);
+        step.class = Some(class);
         let sent = step.sent;
         if self.sender().is_none_or(|sender| sender.sent < sent || matches!(sender.reply, SourceReply::Failed(_))) {
             self.sender = Some(at);
@@ -258,7 +261,7 @@ impl TransferRecord {
             outcome: self.words(step),
             bytes: step.sent,
             link: step.link,
-            class: None,
+            class: step.class.map(Into::into),
         };
         Transfer {
             at: self.at,

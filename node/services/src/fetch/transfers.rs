@@ -138,7 +138,7 @@ impl TransferTrail {
 
     /// Counts bytes of a source.
     pub fn received_from(&self, source: &str, link: TrafficLink, class: TransferClass, bytes: u64) {
-        self.edit(|record| record.received(source, link, bytes));
+        self.edit(|record| record.received(source, link, class, bytes));
         self.log.traffic.add(source, (TrafficDirection::Received, link, class), bytes);
     }
 

@@ -172,11 +172,6 @@ impl Registry {
         }
     }
 
-    /// See [`crate::fetch::Fetch::read_ahead`].
-    pub async fn read_ahead(&self, reader: &DownloadReader, range: std::ops::Range<u64>) -> Option<bytes::Bytes> {
-        self.fetch.read_ahead(reader, range).await
-    }
-
     /// As [`Registry::blob`] for one who is about to push and will rely on the answer: the blob stays long enough for
     /// the manifest to come.
     ///

@@ -104,15 +104,14 @@ impl Registry {
         }
     }
 
-    /// Returns whether nothing more is to be done for a blob. A blob of a proxy cache is left to the next pull, and so is
-    /// one that a metered site would have to fetch whole.
+    /// Returns whether nothing more is to be done for a blob. A proxy cache and a metered site leave it to the next pull.
     async fn repair_blob(&self, digest: &Digest) -> bool {
         let meta = self.store.meta();
         if matches!(meta.held(digest).await, Ok(row) if row.as_ref().is_none_or(|row| row.quarantined.is_none())) {
             return true;
         } else if self.mesh.member().is_none() {
             return false;
-        } else if self.fetch.is_metered_here() && matches!(self.store.open_damaged(digest), Ok(None)) {
+        } else if self.fetch.is_metered_here() {
             return true;
         }
         let mut is_done = true;

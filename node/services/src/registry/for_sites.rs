@@ -5,17 +5,17 @@ use std::io;
 use mesh::exchange::{FetchOrder, PeerBlobRequest, Supply};
 use mesh::link::Link;
 use mesh::ports::{BlobArrival, PortFuture};
-use protocol::Reference;
 use protocol::identity::NodeKey;
 use protocol::transfer::TransferClass;
+use protocol::{Digest, Reference};
 
 use super::Registry;
 use super::mirror::{Piece, ProxiedRepository};
 use crate::fetch::Download;
 use crate::mesh::services::SharedDownloads;
 
-/// No download is started on an order while this many are running.
-const MAX_RUNNING: usize = 96;
+/// No download is started on an order while this many are running. The other places of a project are for this site's clients.
+const MAX_RUNNING: usize = 72;
 
 /// Nor for a site that has this many bytes already: they would cross the uplink again.
 const MAX_PROGRESS: u64 = 4 << 20;
@@ -64,7 +64,8 @@ impl Registry {
             && self.fetch.running() < MAX_RUNNING
             && request.terms.state.progress <= MAX_PROGRESS
             && self.fetch.check_region(repository).is_ok();
-        let has_room = |size: Option<u64>| size.is_some_and(|size| size <= self.upkeep.parts.room.spare());
+        let spare = self.upkeep.parts.room.spare().saturating_sub(self.fetch.running_bytes());
+        let has_room = |size: Option<u64>| size.is_some_and(|size| size <= spare);
         if !is_able {
             return Err(BlobArrival::Declined);
         } else if let Some(place) = self.mirror.place(repository) {
@@ -74,7 +75,11 @@ impl Registry {
                 drop(self.mirror.manifest(&place, &Reference::Digest(image), false).await);
             }
             let is_named = has_room(self.mirror.size(&place, &request.digest));
-            return if is_named { self.cache_for_site(&place, request).await } else { Err(BlobArrival::Declined) };
+            return if is_named {
+                self.cache_for_site(place, request.digest).await
+            } else {
+                Err(BlobArrival::Declined)
+            };
         } else if *image == Some(request.digest) {
             self.fetch.manifest_on_order(repository, &request.digest).await;
             return Err(BlobArrival::None);
@@ -88,14 +93,12 @@ impl Registry {
         Ok(self.fetch.download_on_order(wanted, request, passed.iter().copied().chain([peer]).collect(), policy))
     }
 
-    async fn cache_for_site(
-        &self,
-        place: &ProxiedRepository,
-        request: &PeerBlobRequest,
-    ) -> Result<Download, BlobArrival> {
-        match self.mirror.blob(place, &request.digest).await {
-            Ok(Piece::Coming(reader)) => Ok(reader.download().clone()),
-            Ok(Piece::Linked) | Err(_) => Err(BlobArrival::None),
+    /// Runs in a task of its own, so that the cache counts the blob although the request has stopped waiting.
+    async fn cache_for_site(&self, place: ProxiedRepository, digest: Digest) -> Result<Download, BlobArrival> {
+        let mirror = self.mirror.clone();
+        match self.scope.run("blob for another site", async move { mirror.blob(&place, &digest).await }).await {
+            Ok(Ok(Piece::Coming(reader))) => Ok(reader.download().clone()),
+            Ok(Ok(Piece::Linked) | Err(_)) | Err(_) => Err(BlobArrival::None),
         }
     }
 }

@@ -294,8 +294,8 @@ async fn only_administrators_see_traffic_by_source() {
 
     let why = "/mesh/projects/hub/why-pull?image=hub/open/app:v1";
     let sources = edge.looked_at(why).await["downloads"]["sources"].take();
-    let shown = ["source", "link", "bytes"].map(|key| column(&sources, key));
-    assert_eq!(shown, [json!(["there"]), json!(["upstream"]), json!([bytes])]);
+    let shown = ["source", "link", "class", "bytes"].map(|key| column(&sources, key));
+    assert_eq!(shown, [json!(["there"]), json!(["upstream"]), json!(["pull"]), json!([bytes])]);
     assert_eq!(edge.looked_at(&why.replace(":v1", ":v2")).await["downloads"]["sources"], json!([]));
     assert_eq!(edge.seen_by("", why).await["downloads"], Value::Null);
 

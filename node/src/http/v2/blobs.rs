@@ -15,7 +15,6 @@ use super::super::call::Call;
 use super::super::error::Error;
 use super::super::sendfile::CachedPart;
 use super::{bare, is_known, not_modified, ranges, set_digest};
-use crate::fetch::DownloadReader;
 use crate::policy::{DeleteRight, PullRight, PushRight};
 use crate::registry::{BlobError, InternalFault, OpenBlob, ReadableBlob};
 use storage::meta::MetaError;
@@ -51,7 +50,9 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> 
         (ReadableBlob::Coming(follower), []) => {
             body(call, Box::pin(follower.whole()).await.map_err(BlobError::from)?, plan.pieces).await?
         }
-        (ReadableBlob::Coming(follower), _) => Box::pin(arriving(call, follower, plan.pieces)).await,
+        (ReadableBlob::Coming(follower), _) => {
+            Body::following(follower, plan.pieces, &call.app.blocks, &call.app.parts.scope)
+        }
     };
     let mut response = Response::new(body);
     *response.status_mut() = plan.status;
@@ -59,16 +60,6 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> 
     set_digest(&mut response, digest);
     call.app.metrics().blobs_served.inc();
     Ok(response)
-}
-
-/// A small range is fetched ahead of the download. Anything else follows it.
-async fn arriving(call: &Call, follower: DownloadReader, pieces: Vec<Piece>) -> Body {
-    if let [Piece::Part(part)] = pieces.as_slice()
-        && let Some(bytes) = call.registry().read_ahead(&follower, part.start..part.end + 1).await
-    {
-        return Body::full(bytes);
-    }
-    Body::following(follower, pieces, &call.app.blocks, &call.app.parts.scope)
 }
 
 pub(super) fn is_docker(call: &Call) -> bool {

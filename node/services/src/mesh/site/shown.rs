@@ -5,6 +5,7 @@ mod contacts;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use mesh::link::LinkTransport;
 use mesh::member::{RecordLimitState, SitePresence};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
@@ -120,6 +121,16 @@ impl Site {
             .filter_map(|node| self.site_shown(&trust, node, now, seen.get(&node), limited(&node), has_links))
             .collect();
         sites.sort_by(|a, b| a.site.cmp(&b.site).then_with(|| a.node.cmp(&b.node)));
+        if let Some(member) = self.member.get() {
+            // A relayed link carries no records, so only the figures have it, and only while blobs move.
+            let figures = member.link_figures().await;
+            for link in figures.iter().filter(|link| link.path == LinkTransport::Relay) {
+                let node = link.peer.to_string();
+                if let Some(site) = sites.iter_mut().find(|site| site.node == node) {
+                    site.path.get_or_insert_with(|| word(link.path).into());
+                }
+            }
+        }
         let records = picture.as_ref().map_or(0, |picture| picture.records);
         let fingerprint = format!("{:016x}", picture.as_ref().map_or(0, |picture| picture.fingerprint));
         let agreed = picture.as_ref().and_then(|picture| Some(picture.agreed?.as_secs()));

@@ -45,12 +45,14 @@ pub(super) struct ImagePace {
     /// Why it refused a range.
     refusal: OnceLock<Outcome>,
     leader: OnceLock<NodeKey>,
+    /// Whether an image is brought at this pace. Only then is the progress of its blobs noted, and removed at their end.
+    is_for_image: AtomicBool,
 }
 
 impl ImagePace {
     pub(super) fn new(registry: Registry, meter: Arc<PolicyMeter>) -> Arc<Self> {
-        let (rests, bytes, halt, refusal, leader) = Default::default();
-        Arc::new(Self { registry, meter, rests, bytes, halt, refusal, leader })
+        let (rests, bytes, halt, refusal, leader, is_for_image) = Default::default();
+        Arc::new(Self { registry, meter, rests, bytes, halt, refusal, leader, is_for_image })
     }
 
     /// Ends the downloads now. What has arrived stays.
@@ -104,7 +106,9 @@ impl DownloadPace for ImagePace {
     fn arrived(&self, digest: &Digest, offset: u64, bytes: u64) {
         self.meter.arrived(bytes);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        locked(&self.registry.bringing.partial).insert(*digest, offset);
+        if self.is_for_image.load(Ordering::Relaxed) {
+            locked(&self.registry.bringing.partial).insert(*digest, offset);
+        }
         if let Some(metrics) = self.registry.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
             metrics.replication.fetched_bytes.inc_by(bytes);
         }
@@ -182,6 +186,7 @@ impl Registry {
         parts: &Mutex<VecDeque<ImagePart>>,
         pace: &Arc<ImagePace>,
     ) -> Option<FetchError> {
+        pace.is_for_image.store(true, Ordering::Relaxed);
         loop {
             let ImagePart { digest, is_manifest, .. } = locked(parts).pop_front()?;
             let pace: Arc<dyn DownloadPace> = Arc::<ImagePace>::clone(pace);

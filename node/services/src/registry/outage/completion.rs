@@ -165,6 +165,17 @@ impl Registry {
         self.outage.wake.notify_one();
     }
 
+    /// Takes an image out of the queue, because its layers were dropped on purpose.
+    pub(in crate::registry) async fn cancel_completion(
+        &self,
+        key: (ScopeId, RepositoryName, Digest),
+    ) -> Result<(), MetaError> {
+        let Some(entry) = locked(&self.outage.queue).0.remove(&key).filter(|entry| entry.is_stored) else {
+            return Ok(());
+        };
+        self.store.meta().put_locals(vec![(entry.image.stored_name(), None)]).await.map(drop)
+    }
+
     pub(super) async fn load_completions(&self) -> Result<(), MetaError> {
         let stored = self.store.meta().locals(PREFIX.into()).await?;
         let mut queue = locked(&self.outage.queue);

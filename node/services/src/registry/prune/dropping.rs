@@ -86,6 +86,7 @@ impl Registry {
                     job.log(format!("{name}@{manifest} frees nothing: its layers are shared, or arrived recently"));
                     continue;
                 }
+                self.cancel_completion((unwanted.scope, name.clone(), manifest)).await?;
                 let bytes: u64 = pruned.iter().map(|(_, size)| size).sum();
                 (tally.pruned, tally.bytes) = (tally.pruned + 1, tally.bytes + bytes);
                 job.progress(tally.pruned, None, "manifests");
