@@ -25,6 +25,7 @@ pub mod scanning;
 pub mod slapd;
 pub mod tls;
 pub mod tools;
+pub mod traces;
 pub mod uplink;
 pub mod wait;
 pub mod web;

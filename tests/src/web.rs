@@ -1,6 +1,6 @@
 //! A small HTTP client for what no registry client does: odd uploads, the admin API, readiness. Owns its agent.
 
-use std::{fs, path::Path, sync::Arc, time::Duration};
+use std::{fs, io::Read, path::Path, sync::Arc, time::Duration};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use ureq::{
@@ -93,6 +93,19 @@ impl Web {
 
     /// Sends a request; `target` is a path or, as in a `Location`, a whole address. `None` when no answer came.
     pub fn try_send(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &[u8]) -> Option<Answer> {
+        let mut answer = self.request(method, target, headers, body)?;
+        let body = answer.body_mut().with_config().limit(1 << 30).read_to_vec().ok()?;
+        Some(Answer { status: answer.status().as_u16(), headers: answer.headers().clone(), body })
+    }
+
+    /// GET, without waiting for the body: returns the status and a reader.
+    #[track_caller]
+    pub fn open(&self, target: &str) -> (u16, Box<dyn Read + Send>) {
+        let answer = self.request("GET", target, &[], &[]).unwrap_or_else(|| panic!("no answer to GET {target}"));
+        (answer.status().as_u16(), Box::new(answer.into_body().into_reader()))
+    }
+
+    fn request(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &[u8]) -> Option<Response<Body>> {
         let address = if target.contains("://") { target.to_owned() } else { format!("{}{target}", self.base) };
         let mut request = Request::builder().method(method).uri(&address);
         if let Some((user, password)) = &self.user {
@@ -110,10 +123,7 @@ impl Web {
                 self.agent.run(request.body(body).expect("a well-formed request"))
             }
         };
-        let answer = net::within(self.space.as_ref(), send);
-        let mut answer = answer.ok()?;
-        let body = answer.body_mut().with_config().limit(1 << 30).read_to_vec().ok()?;
-        Some(Answer { status: answer.status().as_u16(), headers: answer.headers().clone(), body })
+        net::within(self.space.as_ref(), send).ok()
     }
 
     /// Sends a request that has to be answered.

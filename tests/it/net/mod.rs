@@ -4,6 +4,7 @@ mod nat;
 mod residency;
 mod schedules;
 mod sites;
+mod swarm;
 mod versions;
 
 use std::path::PathBuf;

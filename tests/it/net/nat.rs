@@ -1,17 +1,15 @@
 //! NAT traversal on real nodes: a pull through a relay, the test of reachability, and port mapping.
 
 use std::net::Ipv4Addr;
-use std::path::Path;
 
 use serde_json::Value;
-use tests::image::digest_of;
 use tests::net::{Gateway, Network, Shape, Way, present};
 use tests::node::{ADMIN, PASSWORD};
-use tests::{push, wait};
+use tests::{push, traces, wait};
 
 use super::{PORT, Site};
-use crate::mesh::prune::{pull, push_layers, stores};
-use crate::mesh::{SOON, invite, said};
+use crate::mesh::prune::{pull, push_layers};
+use crate::mesh::{SOON, has_project, invite, said};
 use crate::mesh_accounts::until_let_in;
 
 /// The address that a gateway claims. libp2p refuses those for tests and documentation; this block is retired (RFC 7526),
@@ -29,24 +27,6 @@ fn doctor_says(at: &Site, name: &str, state: &str, text: &str) {
         (check["state"] == state && check["cause"].as_str()?.contains(text)).then_some(())
     });
     assert!(found.is_some(), "{name} at {}: {last:?}", at.name);
-}
-
-fn contains(bytes: &[u8], part: &[u8]) -> bool {
-    bytes.windows(part.len()).any(|window| window[0] == part[0] && window == part)
-}
-
-/// Whether a file below the directory has any of the parts in its name or its bytes.
-fn holds_any(directory: &Path, parts: &[Vec<u8>]) -> bool {
-    std::fs::read_dir(directory).unwrap().flatten().any(|entry| {
-        let path = entry.path();
-        if path.is_dir() {
-            return holds_any(&path, parts);
-        }
-        // The ballast is large and holds only filler.
-        let is_read = path.is_file() && !entry.file_name().to_string_lossy().contains("ballast");
-        let bytes = if is_read { std::fs::read(&path).unwrap() } else { Vec::new() };
-        parts.iter().any(|part| contains(&bytes, part) || contains(path.as_os_str().as_encoded_bytes(), part))
-    })
 }
 
 #[test]
@@ -67,6 +47,7 @@ fn shops_behind_symmetric_nats_pull_through_a_hub_that_may_not_hold_the_project(
     said(&first.node, &["user", "login-at", ADMIN, "tier=shop"]);
     for shop in [&one, &other] {
         until_let_in(&shop.node, ADMIN, PASSWORD);
+        wait::until("the project", SOON, || has_project(&shop.node, "team").then_some(()));
         wait::until("a link to the hub", SOON, || shop.path_to(&hub).is_string().then_some(()));
     }
     let image = push_layers(&one.node, "team/app:1", &[SEED], LAYER);
@@ -83,17 +64,10 @@ fn shops_behind_symmetric_nats_pull_through_a_hub_that_may_not_hold_the_project(
     assert!(other.path_to(&one).is_null());
 
     hub.node.stop();
-    let mut secrets = vec![SEED.as_bytes().to_vec()];
     for part in [&image.manifest, &image.config, &image.layers[0]] {
-        assert!(!stores(&hub.node, part));
-        let digest = digest_of(part);
-        let hex = digest.trim_start_matches("sha256:");
-        assert!(!hub.node.log().contains(&hex[..12]), "{}", hub.node.log());
-        let raw = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap());
-        secrets.extend([hex.as_bytes().to_vec(), raw.collect()]);
+        assert_eq!(traces::find(&hub.node, part), None);
+        assert!(traces::find(&other.node, part).is_some(), "the same search finds it where it is");
     }
-    assert!(!holds_any(&hub.node.data(), &secrets));
-    assert!(holds_any(&other.node.data(), &secrets), "the same search finds them where they are");
 }
 
 #[test]

@@ -199,6 +199,12 @@ impl Network {
         self.middle.rules(&format!("flush set ip middle apart{add}"));
     }
 
+    /// Keeps two more hosts from each other.
+    pub fn keep_apart(&self, one: &Host, other: &Host) {
+        let (one, other) = (one.address(), other.address());
+        self.middle.rules(&format!("add element ip middle apart {{ {one} . {other}, {other} . {one} }}"));
+    }
+
     /// Everybody reaches everybody again, as far as their links carry.
     pub fn join(&self) {
         self.part(&[]);

@@ -1,0 +1,11 @@
+//! Blob transfers among real sites: faults, one copy per uplink, rights and limits at each hop, and repair.
+//!
+//! No story asserts a speed. A link is slowed to a trickle while a story needs a transfer to stay where it is.
+
+mod faults;
+mod kit;
+mod outages;
+mod repair;
+mod routes;
+mod uplink;
+mod versions;

@@ -1,0 +1,44 @@
+//! A site of the previous version as a plain source and receiver, also behind an uplink that it shares.
+
+use std::path::PathBuf;
+
+use tests::net::{Network, present};
+
+use super::kit::*;
+use crate::mesh::{invite, until_administered};
+use crate::net::Site;
+
+#[test]
+#[ignore = "wants the binary of the version before in PORTOLAN_PREVIOUS: tests/long builds it"]
+fn the_previous_version_sends_and_receives_large_blobs() {
+    if !present() {
+        return;
+    }
+    let previous = PathBuf::from(std::env::var_os("PORTOLAN_PREVIOUS").expect("PORTOLAN_PREVIOUS names a binary"));
+    let network = Network::new(64);
+    let (hub, lan) = (Site::first(network.host(line())), network.lan(line()));
+    let token = invite(&hub.node, "older", &["--authority", "--label", "uplink=pier"]);
+    let older = Site::start(lan.host(), Some(token), Some(previous));
+    let newer = Site::joined(&hub, "newer", lan.host(), &["--label", "uplink=pier"]);
+    until_administered(&older.node);
+    connect(&[&hub, &older, &newer]);
+
+    let layer = Layer::new("library/from-older");
+    layer.publish(&older, &[&hub, &newer]);
+    layer.pull_at_once(&[&hub, &newer]);
+
+    for (name, order) in [("older-first", [&older, &newer]), ("newer-first", [&newer, &older])] {
+        let layer = Layer::ranked(&format!("library/{name}"), &order);
+        layer.publish(&hub, &order);
+        layer.pull_at_once(&order);
+    }
+
+    let layer = Layer::new("library/replicated");
+    run(&hub.node, "policy create all --repository replicated");
+    layer.publish(&older, &[]);
+    [&hub, &newer].into_iter().for_each(|site| layer.await_at(site));
+
+    for site in [&hub, &older, &newer] {
+        assert!(!site.node.log().contains("sent invalid data"), "{}", site.node.log());
+    }
+}
