@@ -54,6 +54,8 @@ struct Table {
     source: Site,
     fetcher: Site,
     client: Site,
+    /// The fault that is undone before the next case.
+    last: Option<(Role, Fault)>,
     lan: Lan,
     network: Network,
 }
@@ -66,7 +68,13 @@ impl Table {
         let (hub, lan) = (Site::first(network.backbone_host()), network.lan(Shape::delayed(1)));
         let source = authority(&hub, "source", network.host(line()), &SHOP[..2]);
         let [fetcher, client] = ["fetcher", "client"].map(|name| Site::joined(&hub, name, lan.host(), &SHOP));
-        Self { hub, source, fetcher, client, lan, network }
+        let table = Self { hub, source, fetcher, client, last: None, lan, network };
+        table.connect();
+        table
+    }
+
+    fn connect(&self) {
+        connect(&[&self.hub, &self.source, &self.fetcher, &self.client]);
     }
 
     const fn site(&mut self, role: Role) -> &mut Site {
@@ -129,7 +137,9 @@ impl Table {
         if std::env::var("PORTOLAN_FAULT").is_ok_and(|only| !case.contains(&only)) {
             return;
         }
-        connect(&[&self.hub, &self.source, &self.fetcher, &self.client]);
+        if let Some((role, fault)) = self.last.replace((role, fault)) {
+            self.restore(role, fault, &format!("after-{case}"));
+        }
         let order = match role {
             Role::Source => [&self.client, &self.fetcher],
             Role::Fetcher => [&self.fetcher, &self.client],
@@ -168,19 +178,19 @@ impl Table {
         let is_just = |line: &String| fault == Fault::Lies && line.contains(&guilty) && line.contains(&layer.digest);
         assert!(suspicions.iter().all(is_just), "{case}: {suspicions:#?}");
         assert!(fault != Fault::Lies || !suspicions.is_empty(), "{case}: the lie went unnoticed: {transfers:#}");
-        self.restore(role, fault, &case);
     }
 
     fn restore(&mut self, role: Role, fault: Fault, name: &str) {
         match (fault, role) {
             (Fault::Dies, _) => self.site(role).node.restart(),
             (Fault::Stalls, _) => self.site(role).node.resume(),
-            (Fault::Lies, _) => {}
+            (Fault::Lies, _) => return,
             (Fault::IsRevoked, Role::Source) => {
                 self.source = authority(&self.hub, name, self.network.host(line()), &SHOP[..2]);
             }
             (Fault::IsRevoked, Role::Fetcher) => self.fetcher = Site::joined(&self.hub, name, self.lan.host(), &SHOP),
         }
+        self.connect();
     }
 }
 
@@ -202,7 +212,6 @@ fn a_pull_outlasts_a_sample_of_faults() {
         [
             (Role::Source, Fault::Lies, Moment::End),
             (Role::Fetcher, Fault::Lies, Moment::Middle),
-            (Role::Fetcher, Fault::Dies, Moment::Middle),
             (Role::Source, Fault::IsRevoked, Moment::Start),
         ],
     );

@@ -44,6 +44,8 @@ pub(super) fn authority(by: &Site, name: &str, host: Host, options: &[&str]) -> 
 /// Waits until the sites have the same records, see each other, and each has a direct link to each.
 pub(super) fn connect(sites: &[&Site]) {
     agree(sites);
+    // A dial without the address on the LAN would end in a circuit.
+    sites.iter().for_each(|site| site.sees(sites.len()));
     for (at, one) in sites.iter().enumerate() {
         for other in &sites[..at] {
             wait::until(&format!("a link from {} to {}", one.name, other.name), SOON, || {
@@ -53,7 +55,6 @@ pub(super) fn connect(sites: &[&Site]) {
             });
         }
     }
-    sites.iter().for_each(|site| site.sees(sites.len()));
 }
 
 /// Runs `act`, and returns the bytes that went one way on a link meanwhile.
