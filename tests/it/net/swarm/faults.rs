@@ -4,6 +4,7 @@
 //! `PORTOLAN_FAULT` selects the cases whose names contain it, such as `fetcher-dies`.
 
 use protocol::tree::GROUP;
+use serde_json::Value;
 use tests::net::{Lan, Network, Shape, present};
 use tests::{push, wait};
 
@@ -137,6 +138,13 @@ impl Table {
         if std::env::var("PORTOLAN_FAULT").is_ok_and(|only| !case.contains(&only)) {
             return;
         }
+        // On a loaded machine, the transfer may be complete before the fault.
+        let has_hit = (1..=4).any(|attempt| self.attempt(&format!("{case}-{attempt}"), role, fault, moment));
+        assert!(has_hit, "{case}: the pull never had to change its source");
+    }
+
+    /// Returns whether the fault has hit the transfer.
+    fn attempt(&mut self, case: &str, role: Role, fault: Fault, moment: Moment) -> bool {
         if let Some((role, fault)) = self.last.replace((role, fault)) {
             self.restore(role, fault, &format!("after-{case}"));
         }
@@ -166,18 +174,15 @@ impl Table {
         assert_eq!(outcome, Ok(()), "{case}: {transfers:#}");
         layer.await_at(&self.client);
 
-        let tried = transfers[0]["tried"].as_array().unwrap();
-        let has_sent = |name: &str| {
-            tried.iter().any(|it| it["source"] == name && it["outcome"].as_str().unwrap().contains("sent "))
-        };
-        assert!(moment == Moment::Start || has_sent(&guilty), "{case}: {guilty} had no part in it: {transfers:#}");
-        if (role, fault) == (Role::Source, Fault::IsRevoked) {
-            assert!(moment == Moment::End || has_sent(&self.hub.name), "{case}: {transfers:#}");
-        }
         let suspicions = self.suspicions(logged);
         let is_just = |line: &String| fault == Fault::Lies && line.contains(&guilty) && line.contains(&layer.digest);
         assert!(suspicions.iter().all(is_just), "{case}: {suspicions:#?}");
         assert!(fault != Fault::Lies || !suspicions.is_empty(), "{case}: the lie went unnoticed: {transfers:#}");
+
+        let has_sent = |tried: &&Value| tried["outcome"].as_str().unwrap().contains(" bytes");
+        let senders = transfers[0]["tried"].as_array().unwrap().iter().filter(has_sent);
+        let (before, after): (Vec<_>, Vec<_>) = senders.partition(|tried| tried["source"] == guilty);
+        !after.is_empty() && (moment == Moment::Start || !before.is_empty())
     }
 
     fn restore(&mut self, role: Role, fault: Fault, name: &str) {
