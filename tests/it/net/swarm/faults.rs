@@ -43,7 +43,7 @@ impl Moment {
         match self {
             Self::Start => 0,
             Self::Middle => SIZE / 2,
-            Self::End => SIZE - 4 * GROUP,
+            Self::End => SIZE - 5 * GROUP,
         }
     }
 }
@@ -104,8 +104,11 @@ impl Table {
 
     /// Lets a pull run up to an offset, and slows it again.
     fn advance(&self, pull: &mut Pull<'_>, offset: usize) {
-        self.source.host.link().shape(line());
-        pull.read_to(offset).unwrap();
+        // The last stretch is slower, so that little is under way beyond the offset.
+        for (shape, end) in [(line(), offset.saturating_sub(MIB / 2)), (Shape { rate: 4_000_000, ..line() }, offset)] {
+            self.source.host.link().shape(shape);
+            pull.read_to(end).unwrap();
+        }
         self.source.host.link().shape(trickle());
     }
 
