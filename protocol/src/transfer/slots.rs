@@ -25,7 +25,7 @@ const MAX_RECEIVERS: usize = 16 * 1024;
 /// The shortest period over which the upload is measured. It is at least four round trips.
 const PERIOD: Duration = Duration::from_millis(400);
 
-/// The share of the capacity from which the upload counts as full, and the same while referred receivers are slow.
+/// The share of the capacity from which the upload counts as full, and its upper bound while referred receivers are slow.
 const FULL: f64 = 0.8;
 const BRIMFUL: f64 = 0.97;
 
@@ -315,7 +315,10 @@ impl UploadSlots {
 
     /// Ends the period if it is over, and adapts the number of slots to its rate.
     fn measure(&mut self, now: Duration, sent: impl FnOnce() -> u64) {
-        let (length, elapsed) = (PERIOD.max(4 * self.period.longest_round_trip), now.saturating_sub(self.period.start));
+        // Most bytes are sent in vain until the capacity is known, so those periods are shorter.
+        let shortest = if self.limit.is_some() { PERIOD } else { PERIOD / 2 };
+        let (length, elapsed) =
+            (shortest.max(4 * self.period.longest_round_trip), now.saturating_sub(self.period.start));
         if elapsed < length {
             return;
         }
@@ -330,7 +333,9 @@ impl UploadSlots {
         if self.backlog_periods < BACKLOG_PERIODS {
             self.backlog_periods = if ended.has_backlog { self.backlog_periods + 1 } else { 0 };
         }
-        let full = if self.slow_referred.is_some_and(|at| now < at + LONGEST_RETRY) { BRIMFUL } else { FULL };
+        // While referred receivers are slow, a fifth of a slot is worth another.
+        let slots = self.limit.filter(|_| self.slow_referred.is_some_and(|at| now < at + LONGEST_RETRY)).unwrap_or(1);
+        let full = (1.0 - (1.0 - FULL) / slots as f64).min(BRIMFUL);
         match self.limit {
             None if has_levelled && ended.most_slots > 1 => {
                 (self.limit, self.is_descending) = (Some(ended.most_slots.div_ceil(MAX_STEP)), true);
