@@ -219,7 +219,7 @@ impl Scrub {
         let act = Act { actor: "scrub".into(), at: self.now(), request: "scrub".into(), via: Default::default() };
         let out = self.store.quarantine(digest, row, damage, act).await?;
         if out {
-            tracing::error!(%digest, "a blob is damaged or missing and out of service until it is pushed again");
+            tracing::error!(%digest, "a blob is damaged or missing and out of service until another site or a push replaces it");
         }
         Ok(out)
     }

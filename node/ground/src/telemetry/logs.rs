@@ -21,7 +21,8 @@ pub enum LogError {
 /// # Errors
 /// [`LogError`].
 pub fn init(log: &LogConfig) -> Result<(), LogError> {
-    let filter = EnvFilter::try_new(with_crate_names(&log.filter))?;
+    // libp2p logs its identity for each swarm. A later directive for it wins.
+    let filter = EnvFilter::try_new(format!("libp2p_swarm=warn,{}", with_crate_names(&log.filter)))?;
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let set = match log.format {
         LogFormat::Text => {

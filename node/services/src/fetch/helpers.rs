@@ -68,10 +68,13 @@ impl Peers {
     }
 
     /// A site behind the same uplink that has the blob, or with `may_order` a site that fetches it for this one. Small blobs
-    /// are not worth that.
+    /// are not worth an order, and only a cache asks for them: the search covers these sites too.
     pub(super) async fn nearby(&self, search: &Search<'_>, may_order: bool) -> Option<Found> {
         let (Search { wanted, trail, .. }, name) = (search, |site: &NodeKey| self.fetch.0.parts.site.name_of(site));
-        wanted.size.filter(|size| *size > GROUP as u64)?;
+        let is_large = wanted.size? > GROUP as u64;
+        if !is_large && !matches!(wanted.ground, FetchBasis::Upstream(_)) {
+            return None;
+        }
         let group = self.uplink_group(search).await;
         let (tell, mut told) = mpsc::channel(ASKED);
         for site in &group {
@@ -96,7 +99,7 @@ impl Peers {
         let leader = leader.filter(|site| self.fetch.link_to(site) != TrafficLink::Lan && self.may_ask(site, wanted));
         let helpers = above.map(|site| (site, SourceGround::FetchesForUplink));
         let helpers: Vec<_> = helpers.chain(leader.map(|site| (site, SourceGround::FetchesForRegion))).collect();
-        for (site, ground) in helpers.into_iter().filter(|_| may_order) {
+        for (site, ground) in helpers.into_iter().filter(|_| may_order && is_large) {
             match self.order(search, site, ground).await {
                 Ordered::Found(found) => return Some(*found),
                 Ordered::Declined => {}

@@ -68,7 +68,9 @@ impl SiteRoster {
                     .rights
                     .iter()
                     .any(|right| right.action == GrantAction::Issue && right.over == RightExtent::Everything),
-                is_metered: said.labels.get("metered").is_some_and(|text| text == "true"),
+                is_metered: said.labels.get("metered").is_some_and(|text| {
+                    !["false", "no", "off", "0", ""].iter().any(|no| text.eq_ignore_ascii_case(no))
+                }),
             };
             let next = classes.len();
             let class = classes.entry(trust.rights_of(&grant)).or_insert_with(|| (next, vec![grant])).0;
