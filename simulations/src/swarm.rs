@@ -63,6 +63,8 @@ pub struct Swarm {
     pub faults: Vec<SiteFault>,
     /// The span in which they fail, as shares of the fluid bound.
     pub fault_times: (f64, f64),
+    /// A sender has only half its rate in one of so many half seconds.
+    pub dips_every: Option<u64>,
 }
 
 /// The outcome of a run.
@@ -117,6 +119,7 @@ enum Message {
 
 struct Run {
     size: u64,
+    dips_every: Option<u64>,
     blob: Digest,
     now: Duration,
     sites: Vec<Site>,
@@ -151,6 +154,7 @@ impl Swarm {
             max_delay,
             faults: Vec::new(),
             fault_times: (0.0, 1.0),
+            dips_every: None,
         }
     }
 
@@ -165,6 +169,7 @@ impl Swarm {
             max_delay: Duration::from_millis(30),
             faults: vec![SiteFault::Dies],
             fault_times: (0.0, 1.0),
+            dips_every: None,
         }
     }
 
@@ -211,7 +216,17 @@ impl Swarm {
             .filter_map(|site| site.fault.as_mut())
             .for_each(|fault| fault.0 = first + rng.up_to(last - first));
         let (flows, messages, now, blob) = (BTreeMap::new(), BTreeMap::new(), Duration::ZERO, Digest::sha256(b"layer"));
-        let mut run = Run { size: self.size, blob, now, sites, flows, messages, wasted: 0, wrongly_avoided: 0 };
+        let mut run = Run {
+            size: self.size,
+            dips_every: self.dips_every,
+            blob,
+            now,
+            sites,
+            flows,
+            messages,
+            wasted: 0,
+            wrongly_avoided: 0,
+        };
         while run.now.as_secs_f64() < 10.0 * bound
             && run.sites.iter().any(|it| it.fault.is_none() && it.finished.is_none())
         {
@@ -365,6 +380,12 @@ impl Run {
         }
         for (pair, share) in ready.iter().zip(self.shares(&ready)) {
             let (Some(flow), has) = (flows.get_mut(pair), self.sites[pair.0].scheduler.prefix()) else { continue };
+            let moment = ((now.as_millis() as u64 / 500) << 20 | pair.0 as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+            let share = if self.dips_every.is_some_and(|every| (moment >> 40).is_multiple_of(every)) {
+                share / 2.0
+            } else {
+                share
+            };
             flow.credit += share;
             for (RangeRequest { id, range, .. }, since) in &mut flow.ranges {
                 while range.start < range.end.min(has) && flow.credit >= PIECE as f64 {
@@ -390,6 +411,14 @@ mod tests {
         for seed in 0..4 {
             let report = Swarm::equal_links().run(seed);
             assert!(report.last <= 1.15 && report.origin_copies <= 1.2, "seed {seed}: {report}");
+        }
+    }
+
+    #[test]
+    fn dips_in_the_rate_of_senders_do_not_break_a_chain_up() {
+        for seed in 0..4 {
+            let report = Swarm { dips_every: Some(10), ..Swarm::equal_links() }.run(seed);
+            assert!(report.last <= 1.35 && report.origin_copies <= 1.2, "seed {seed}: {report}");
         }
     }
 

@@ -52,6 +52,13 @@ const LAG: u64 = 2 << 20;
 const SLOW_POLLS: u32 = 2;
 const BACKLOG_PERIODS: u32 = 3;
 
+/// The seconds that a receiver must have fallen behind before a poll counts as slow. A short dip at the head of a chain
+/// slows all receivers, and further sources would only take the upload that the chain needs.
+const ARREARS: f64 = 1.0;
+
+/// Periods with room in the upload after which slots are added. The best of them counts.
+const IDLE_PERIODS: u32 = 3;
+
 /// Sites that are drawn in the search for a further source.
 const DRAWS: usize = 8;
 
@@ -93,6 +100,8 @@ struct Receiver {
     shunned_until: Duration,
     /// Consecutive polls at which it was slower than a slot.
     slow_polls: u32,
+    /// The seconds by which it has fallen behind the rate of a slot.
+    arrears: f64,
 }
 
 /// The receivers of one blob.
@@ -196,6 +205,8 @@ pub struct UploadSlots {
     shrink_after: u32,
     /// The rate before slots were last added.
     rate_before: f64,
+    /// The highest rate of the idle periods.
+    idle_rate: f64,
     /// The last time that a slow receiver was referred.
     slow_referred: Option<Duration>,
     /// Consecutive periods with a backlog.
@@ -220,6 +231,7 @@ impl UploadSlots {
             is_descending: false,
             shrink_after: SHRINK_AFTER,
             rate_before: 0.0,
+            idle_rate: 0.0,
             slow_referred: None,
             backlog_periods: 0,
             swept: Duration::ZERO,
@@ -266,8 +278,9 @@ impl UploadSlots {
         let elapsed = now.saturating_sub(receiver.seen);
         if receiver.parent.is_some() && elapsed >= FIRST_RETRY {
             let expected = self.capacity / limit as f64 * elapsed.as_secs_f64();
-            let is_slow = (progress.saturating_sub(receiver.progress) as f64) < FULL * expected;
-            receiver.slow_polls = if is_slow { receiver.slow_polls + 1 } else { 0 };
+            let missed = FULL - progress.saturating_sub(receiver.progress) as f64 / expected.max(1.0);
+            receiver.arrears = (receiver.arrears + missed * elapsed.as_secs_f64()).clamp(0.0, 2.0 * ARREARS);
+            receiver.slow_polls = if missed > 0.0 && receiver.arrears > ARREARS { receiver.slow_polls + 1 } else { 0 };
         }
         // A request that was sent before the last referral arrived does not undo that.
         receiver.parent = parent.or(receiver.parent.filter(|site| elapsed < FIRST_RETRY && lost_parent != Some(*site)));
@@ -350,14 +363,16 @@ impl UploadSlots {
                     (self.limit, self.full_periods) = (Some(fewer.max(1)), 0);
                 }
             }
-            // One such period may be a receiver that is still speeding up.
+            // One or two such periods may be a dip, or a receiver that is still speeding up.
             Some(limit) if ended.has_referred && ended.most_slots >= limit => {
                 (self.full_periods, self.idle_periods) = (0, self.idle_periods + 1);
-                if self.idle_periods >= 2 && rate < self.rate_before * (1.0 + 0.3 / limit as f64) {
+                let rate = if self.idle_periods > 1 { rate.max(self.idle_rate) } else { rate };
+                self.idle_rate = rate;
+                if self.idle_periods >= IDLE_PERIODS && rate < self.rate_before * (1.0 + 0.3 / limit as f64) {
                     // More slots brought nothing, so the capacity was overrated or has shrunk.
                     (self.capacity, self.is_descending) = (rate.max(self.rate_before), true);
                     self.rate_before = 0.0;
-                } else if self.idle_periods >= 2 {
+                } else if self.idle_periods >= IDLE_PERIODS {
                     let enough = (limit as f64 * self.capacity / rate.max(1.0)).round() as usize;
                     self.limit = Some(enough.clamp(limit + 1, limit * MAX_STEP).min(MAX_SLOTS));
                     (self.idle_periods, self.is_descending, self.rate_before) = (0, false, rate);
@@ -425,5 +440,27 @@ mod tests {
     #[test]
     fn nobody_is_referred_to_a_site_that_does_not_forward() {
         assert_eq!(parents(|_| 1_000_000, 0).values().flatten().count(), 0);
+    }
+
+    #[test]
+    fn a_referral_names_only_receivers_of_the_same_scope() {
+        let (mut slots, blob) = (UploadSlots::new([0; 32]), Digest::sha256(b"shared layer"));
+        let mut ask = |site: u8, scope: u8, progress: u64| {
+            let request = SlotRequest {
+                peer: NodeKey([site; 32]),
+                blob: (ScopeId([scope; 32]), blob),
+                size: 1 << 30,
+                state: ReceiverState { progress, ..ReceiverState::default() },
+                length: 1,
+                is_last: false,
+                upload: 1,
+                // Without a backlog there is one slot.
+                available: 0,
+                round_trip: Duration::ZERO,
+            };
+            slots.admit(&request, Duration::ZERO, || 0).map(|referral| referral.parent)
+        };
+        assert_eq!([ask(1, 1, 0), ask(2, 2, 0), ask(3, 3, u64::MAX)], [None; 3]);
+        assert_eq!([ask(4, 1, 0), ask(5, 2, 0)], [Some(NodeKey([1; 32])), Some(NodeKey([2; 32]))]);
     }
 }
