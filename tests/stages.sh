@@ -72,7 +72,14 @@ stage_conformance() { built && run_named it oci_conformance_; }
 
 stage_clients() { built && run_named it real_client_over_; }
 
-stage_harbor() { built && run_named it harbor_client_; }
+stage_harbor() {
+    local without=()
+    if [[ -e $PORTOLAN_TOOLS/harbor-goclient.unavailable ]]; then
+        echo "Harbor's Go client: NOT tried, its module cannot be fetched from here"
+        without=(--skip harbor_client_in_go_)
+    fi
+    built && run_named it harbor_client_ "${without[@]}"
+}
 
 # Lints the web console, checks that its committed build is up to date, and runs its tests in Chromium.
 stage_console() {
