@@ -59,6 +59,9 @@ const ARREARS: f64 = 1.0;
 /// Periods with room in the upload after which slots are added. The best of them counts.
 const IDLE_PERIODS: u32 = 3;
 
+/// Such periods after which added slots count as useless. Referred receivers take some seconds to come back.
+const FUTILE_PERIODS: u32 = 10;
+
 /// Sites that are drawn in the search for a further source.
 const DRAWS: usize = 8;
 
@@ -368,13 +371,14 @@ impl UploadSlots {
                 (self.full_periods, self.idle_periods) = (0, self.idle_periods + 1);
                 let rate = if self.idle_periods > 1 { rate.max(self.idle_rate) } else { rate };
                 self.idle_rate = rate;
-                if self.idle_periods >= IDLE_PERIODS && rate < self.rate_before * (1.0 + 0.3 / limit as f64) {
+                let has_gained = rate >= self.rate_before * (1.0 + 0.3 / limit as f64);
+                if !has_gained && self.idle_periods >= FUTILE_PERIODS {
                     // More slots brought nothing, so the capacity was overrated or has shrunk.
                     (self.capacity, self.is_descending) = (rate.max(self.rate_before), true);
                     self.rate_before = 0.0;
-                } else if self.idle_periods >= IDLE_PERIODS {
+                } else if has_gained && self.idle_periods >= IDLE_PERIODS {
                     let enough = (limit as f64 * self.capacity / rate.max(1.0)).round() as usize;
-                    self.limit = Some(enough.clamp(limit + 1, limit * MAX_STEP).min(MAX_SLOTS));
+                    self.limit = Some(enough.clamp(limit + limit.div_ceil(MAX_STEP), limit * MAX_STEP).min(MAX_SLOTS));
                     (self.idle_periods, self.is_descending, self.rate_before) = (0, false, rate);
                     self.shrink_after = (2 * self.shrink_after).min(MAX_SHRINK_AFTER);
                 }
