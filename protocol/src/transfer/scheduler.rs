@@ -361,7 +361,8 @@ impl RangeScheduler {
         let best = others.map(|(_, other)| other.seconds_for(left)).min_by(f64::total_cmp);
         if best.is_some_and(|best| expected > 1.0 + 2.0 * (best + source.round_trip())) {
             self.cancel(site);
-            self.sources.entry(site).and_modify(|source| source.rests_until = now + LATE_REST);
+            // With its old rate, a dead source would get the range again after each rest.
+            self.sources.entry(site).and_modify(|it| (it.rests_until, it.rate) = (now + LATE_REST, it.rate / 4.0));
             self.parent.take_if(|parent| *parent == site);
         }
     }
