@@ -40,8 +40,9 @@ pub const PIECE_TIME: Duration = Duration::from_secs(60);
 /// A link counts as urgent for this long after a request of a pull.
 const URGENT_FOR: Duration = Duration::from_secs(3);
 
-/// Bytes of a blob, and of its tree, that are read at once.
-const READ: [u64; 2] = [256 * 1024, 64 * 1024];
+/// Bytes of a blob, and of its tree, that are read at once. Each range needs a few scattered nodes of the tree, and ends
+/// at any group.
+const READ: [u64; 2] = [2 * GROUP as u64, 4096];
 
 /// What is read: of the blob, or of its tree; and where.
 type Place = (Digest, Part, u64);

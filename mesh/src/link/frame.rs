@@ -63,11 +63,24 @@ impl Frames {
         match len {
             0 => Err(BadFrame::Empty),
             _ if len > most && self.1.has(Guard::Length) => Err(BadFrame::TooLong(len)),
-            _ if self.0.len() < HEADER + len => Ok(None),
+            _ if self.0.len() < HEADER + len => {
+                self.make_room(HEADER + len);
+                Ok(None)
+            }
             _ => {
                 self.0.advance(HEADER);
                 Ok(Some(self.0.split_to(len).freeze()))
             }
+        }
+    }
+
+    /// Sizes the buffer for a frame and the datagram that ends it. Growing by doubling would leave each piece of a blob
+    /// with twice its memory. An announced length alone gets nothing: a sixteenth of the frame must have come.
+    fn make_room(&mut self, frame: usize) {
+        if self.0.capacity() < frame && self.0.len() >= frame / 16 {
+            let mut room = BytesMut::with_capacity(frame + usize::from(super::quic::MAX_DATAGRAM));
+            room.extend_from_slice(&self.0);
+            self.0 = room;
         }
     }
 
@@ -97,6 +110,18 @@ mod tests {
         assert_eq!(read(&[1, 0, 0, 9]), Err(BadFrame::TooLong(9)));
         assert_eq!(read(&[1, 0xff, 0xff, 0xff]), Err(BadFrame::TooLong(0xff_ffff)));
         assert_eq!((header(0), header(1 << 24)), (None, None));
+    }
+
+    #[test]
+    fn a_frame_gets_its_memory_once_its_bytes_come() {
+        let (len, mut frames) = (70_000, Frames::default());
+        frames.push(&header(len).unwrap());
+        assert_eq!((frames.next(len), frames.0.capacity() < 100), (Ok(None), true));
+        for _ in 1..len / 1000 {
+            frames.push(&[0; 1000]);
+            assert_eq!(frames.next(len), Ok(None));
+        }
+        assert!(frames.0.capacity() < len + len / 8, "{}", frames.0.capacity());
     }
 
     proptest! {

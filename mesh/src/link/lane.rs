@@ -106,7 +106,7 @@ impl LinkLimits {
     pub const RENEWING_WINDOW: u32 = 1 << 20;
 
     /// The limits of a blob link that this side dialled. Only answers to its own requests arrive there, and a fast
-    /// satellite link with losses needs four times its round trip in flight.
+    /// satellite link with losses needs six times its round trip in flight.
     #[must_use]
     pub const fn for_downloads(self) -> Self {
         Self { window: self.window.saturating_mul(3), ..self }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use quinn::crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig};
 use quinn::{
-    ClientConfig, Connection, ConnectionError, EndpointConfig, IdleTimeout, MtuDiscoveryConfig, ServerConfig,
-    TransportConfig, VarInt,
+    AckFrequencyConfig, ClientConfig, Connection, ConnectionError, EndpointConfig, IdleTimeout, MtuDiscoveryConfig,
+    ServerConfig, TransportConfig, VarInt,
 };
 use rustls_pki_types::CertificateDer;
 
@@ -22,6 +22,11 @@ use crate::guard::{Guard, Guards};
 
 /// Most bytes of a datagram that are tried. Above this, segmentation offload has no room for several of them.
 pub const MAX_DATAGRAM: u16 = 6500;
+
+/// The peer acknowledges after this many packets or this time. Acknowledging every second packet takes 3 % of the way
+/// back. At a site that forwards a blob, both directions then overflow, and the forwarding loses a fifth of its rate.
+const PACKETS_PER_ACK: u32 = 10;
+const ACK_DELAY: Duration = Duration::from_millis(5);
 
 /// Connections that have said their first word and wait for ours.
 pub const MAX_WAITING: usize = 256;
@@ -128,6 +133,8 @@ fn transport(limits: &LinkLimits, guards: Guards, dialled: bool) -> TransportCon
     let mut transport = TransportConfig::default();
     let mut mtu = MtuDiscoveryConfig::default();
     mtu.upper_bound(MAX_DATAGRAM);
+    let mut acks = AckFrequencyConfig::default();
+    acks.ack_eliciting_threshold((PACKETS_PER_ACK - 1).into()).max_ack_delay(Some(ACK_DELAY));
     let send_window = if guards.has(Guard::Stall) { send_window(limits) } else { u64::MAX };
     transport
         .max_concurrent_bidi_streams(streams.into())
@@ -137,6 +144,7 @@ fn transport(limits: &LinkLimits, guards: Guards, dialled: bool) -> TransportCon
         .receive_window(window.into())
         .send_window(send_window)
         .congestion_controller_factory(Arc::new(congestion::Factory))
+        .ack_frequency_config(Some(acks))
         .keep_alive_interval(Some(limits.keep_alive))
         .max_idle_timeout(IdleTimeout::try_from(limits.idle).ok())
         .mtu_discovery_config(Some(mtu));

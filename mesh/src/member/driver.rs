@@ -158,7 +158,7 @@ impl Actor {
         }
     }
 
-    /// Who is said to have any of these, best first; then neighbours that may hold the scope.
+    /// The sites that are said to have any of these, best first; then neighbours that may hold the scope.
     pub(super) fn candidates(
         &self,
         scope: ScopeId,

@@ -40,7 +40,7 @@ impl Actor {
         self.is_current(which.conn, &which.id.peer)
     }
 
-    /// Where to try: what worked, then what the site says of itself.
+    /// The addresses to dial: those that worked, then those that the site announces.
     pub(super) fn addresses(&mut self, peer: &NodeKey) -> Vec<PeerAddress> {
         if let Some(status) = self.site.presence.status(peer) {
             let said: Vec<PeerAddress> = status.fields.addresses.iter().filter_map(|text| text.parse().ok()).collect();

@@ -137,11 +137,15 @@ pub(super) fn scrub(session: &mut Session<'_>) -> Result<Exit, Failure> {
     Ok(scrub_exit(&report))
 }
 
-/// What a scrub found, in one line.
+/// The findings of a scrub, in one line.
 pub(super) fn scrub_text(report: &ScrubReport) -> String {
     let stopped = if report.complete { "" } else { "stopped before the end; " };
+    let earlier = match report.still_damaged {
+        0 => String::new(),
+        count => format!("{count} found damaged earlier and not yet replaced; "),
+    };
     format!(
-        "{stopped}{} blobs ({}) read: {} damaged, now in quarantine; {} missing; {} unknown files, now in the trash\n",
+        "{stopped}{} blobs ({}) read: {} damaged, now in quarantine; {} missing; {earlier}{} unknown files, now in the trash\n",
         report.blobs,
         bytes(report.bytes),
         report.quarantined,
@@ -151,7 +155,7 @@ pub(super) fn scrub_text(report: &ScrubReport) -> String {
 }
 
 fn scrub_exit(report: &ScrubReport) -> Exit {
-    if report.quarantined + report.missing > 0 { Exit::VerificationFailed } else { Exit::Ok }
+    if report.out_of_service() > 0 { Exit::VerificationFailed } else { Exit::Ok }
 }
 
 /// `portolan snapshot`.
@@ -239,6 +243,7 @@ mod tests {
     fn damage_ends_a_scrub_with_its_own_code() {
         assert_eq!(scrub_exit(&ScrubReport { blobs: 3, orphans: 1, ..ScrubReport::default() }), Exit::Ok);
         assert_eq!(scrub_exit(&ScrubReport { quarantined: 1, ..ScrubReport::default() }), Exit::VerificationFailed);
+        assert_eq!(scrub_exit(&ScrubReport { still_damaged: 1, ..ScrubReport::default() }), Exit::VerificationFailed);
         assert_eq!(scrub_exit(&ScrubReport { missing: 1, ..ScrubReport::default() }), Exit::VerificationFailed);
     }
 }

@@ -161,7 +161,6 @@ mod tests {
     use super::super::terminal::tests::captured;
     use super::*;
     use services::registry::testing::healthy;
-    use wire::node::ScrubReport;
 
     #[test]
     fn the_node_is_asked_and_its_answer_read() {
@@ -178,8 +177,7 @@ mod tests {
         status.read_only = Some("sync failed".into());
         status.disk.refusing_uploads = Some("97% used".into());
         status.out_of_mesh = Some("can't listen on 0.0.0.0:7420".into());
-        let damaged = ScrubReport { quarantined: 1, ..ScrubReport::default() };
-        status.scrub = Some(LastRun { ended: Timestamp(0), outcome: Ok(damaged) });
+        status.damaged_blobs = Some(1);
         status.gc = Some(LastRun { ended: Timestamp(0), outcome: Err("no room".into()) });
         assert_eq!(degraded(&status).len(), 5);
     }

@@ -51,6 +51,11 @@ impl Rechecks {
         let scrub = Scrub::new(Arc::clone(&self.store), Arc::clone(&self.clock), self.scope.clone(), self.rate);
         let found =
             scrub.check(&digest).await.inspect_err(|error| tracing::error!(%digest, %error, "a blob can't be checked"));
-        found.ok().map(|found| found.quarantined + found.missing > 0)
+        let is_damaged = found.ok().map(|found| found.quarantined + found.missing > 0)?;
+        if is_damaged {
+            // The copy that replaces it has not been checked.
+            self.accepted.lock().unwrap_or_else(PoisonError::into_inner).remove(&digest);
+        }
+        Some(is_damaged)
     }
 }

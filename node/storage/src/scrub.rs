@@ -144,6 +144,8 @@ impl Scrub {
     /// Looks at one row; `false` when the scope stops.
     async fn row(&mut self, digest: &Digest, row: &BlobRow) -> Result<bool, StoreError> {
         if row.quarantined.is_some() {
+            self.store.note_damaged(*digest);
+            self.report.still_damaged += 1;
             return Ok(true);
         }
         let before = (self.report, self.unreadable);
@@ -350,6 +352,7 @@ mod tests {
         }
         let report = site.scrub().await.unwrap();
         assert_eq!((report.blobs, report.quarantined, report.missing), (1, 0, 0), "known already");
+        assert_eq!((report.still_damaged, site.store.damaged_blobs().await.unwrap().len()), (3, 3));
         for bytes in [&b"flipped"[..], b"short", b"gone"] {
             assert!(!site.quarantined(&site.push(bytes).await).await);
         }

@@ -28,9 +28,6 @@ pub use super::reading::SmallBlobRead;
 /// Candidates looked at to say what waits: some milliseconds.
 const LOOKED_AT: usize = 4096;
 
-/// Most damaged blobs that wait for a repair in memory. The next start finds the others.
-const MAX_DAMAGED: usize = 65_536;
-
 /// Waits between tries of a write that found the queue full: longer, all together, than a full queue takes.
 const BUSY_WAITS: [Duration; 4] =
     [Duration::from_millis(50), Duration::from_millis(150), Duration::from_millis(300), Duration::from_millis(500)];
@@ -108,8 +105,7 @@ pub struct Store {
     hold_watch: Mutex<holds::HoldWatch>,
     /// See [`Store::spare`].
     spared: Mutex<SparedBlobs>,
-    /// Blobs that were found damaged since [`Store::newly_damaged`] last returned.
-    damaged: tokio::sync::watch::Sender<Vec<Digest>>,
+    damaged: damaged::DamagedBlobs,
 }
 
 /// Which bytes stay though no row points at them: rows are still to come that do.
@@ -483,32 +479,9 @@ impl Store {
         if still {
             self.meta().quarantine(digest, act).await?;
             self.engines.blobs.quarantine(digest).await?;
-            self.damaged.send_modify(|damaged| damaged.extend((damaged.len() < MAX_DAMAGED).then_some(*digest)));
+            self.note_damaged(*digest);
         }
         Ok(still)
-    }
-
-    /// Waits until blobs are found damaged, and returns them.
-    pub async fn newly_damaged(&self) -> Vec<Digest> {
-        // The sender is this store's, so the wait does not fail.
-        let _ = self.damaged.subscribe().wait_for(|damaged| !damaged.is_empty()).await;
-        self.damaged.send_replace(Vec::new())
-    }
-
-    /// Blobs that were found damaged at some time. Some may be sound again.
-    ///
-    /// # Errors
-    /// [`StoreError::Blobs`].
-    pub async fn damaged_earlier(&self) -> Result<Vec<Digest>, StoreError> {
-        Ok(self.engines.blobs.list_damaged().await?)
-    }
-
-    /// Opens the bytes of a blob that was found damaged.
-    ///
-    /// # Errors
-    /// [`StoreError::Blobs`].
-    pub fn open_damaged(&self, digest: &Digest) -> Result<Option<crate::blobs::DamagedBlob>, StoreError> {
-        Ok(self.engines.blobs.open_damaged(digest)?)
     }
 
     /// Takes a blob out of service whose bytes a reader found missing, or of another length than its row says; returns
@@ -567,6 +540,7 @@ mod cached;
 mod collection;
 #[cfg(test)]
 mod collection_tests;
+mod damaged;
 mod holds;
 mod second_chance;
 #[cfg(test)]

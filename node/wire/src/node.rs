@@ -39,6 +39,9 @@ pub struct NodeStatus {
     pub uploads: u64,
     pub gc: Option<LastRun<GcReport>>,
     pub scrub: Option<LastRun<ScrubReport>>,
+    /// Blobs that were found damaged or missing, and have not been replaced. Null from nodes before 0.4.0.
+    #[serde(default)]
+    pub damaged_blobs: Option<u64>,
     /// The time of the last metadata snapshot, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub snapshot: Option<Timestamp>,
@@ -69,11 +72,27 @@ pub struct NodeStatus {
     pub copies: Option<CopyCounts>,
     /// A reverse proxy that does not report whether clients use HTTPS.
     pub silent_proxy: Option<IpAddr>,
+    /// The HTTP proxy for the node's outbound connections, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outbound_proxy: Option<OutboundProxyStatus>,
     /// Whether the site has joined a mesh and has not received its records yet. It answers registry clients with 503.
     #[serde(default)]
     pub catching_up: bool,
     #[serde(default)]
     pub outage: OutageStatus,
+}
+
+/// The HTTP proxies of a node, without their logins.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OutboundProxyStatus {
+    /// The proxy for HTTPS and for TCP links to other sites.
+    pub https: Option<String>,
+    /// The proxy for plain HTTP.
+    pub http: Option<String>,
+    /// Hosts that are reached directly.
+    pub direct: Vec<String>,
+    /// Proxy variables that the node can't use, each with the reason.
+    pub ignored: Vec<String>,
 }
 
 impl NodeStatus {
@@ -86,10 +105,10 @@ impl NodeStatus {
         faults.extend(self.catching_up.then_some(NodeFault::CatchingUp));
         faults.extend(self.contested_ids.iter().map(|ids| NodeFault::DuplicateId(ids)));
         faults.extend(self.made_twice.iter().map(|advice| NodeFault::MadeTwice(advice)));
-        faults.extend(self.scrub.as_ref().and_then(|run| match &run.outcome {
-            Ok(scrub) => (scrub.quarantined + scrub.missing > 0).then_some(NodeFault::Damage(run.ended, scrub)),
-            Err(error) => Some(NodeFault::ScrubFailed(run.ended, error)),
-        }));
+        let scrub = self.scrub.as_ref().map(|run| (run.ended, run.outcome.as_ref()));
+        let found = scrub.and_then(|(_, outcome)| outcome.ok()).map(ScrubReport::out_of_service);
+        faults.extend(self.damaged_blobs.or(found).filter(|count| *count > 0).map(NodeFault::Damage));
+        faults.extend(scrub.and_then(|(ended, outcome)| Some(NodeFault::ScrubFailed(ended, outcome.err()?))));
         faults
             .extend(self.gc.as_ref().and_then(|run| Some(NodeFault::GcFailed(run.ended, run.outcome.as_ref().err()?))));
         faults.extend(self.replication.iter().map(NodeFault::Replication));
@@ -101,9 +120,7 @@ impl NodeStatus {
         self.faults().into_iter().find_map(|fault| match fault {
             NodeFault::ReadOnly(cause) => Some(format!("{READ_ONLY}{cause}")),
             NodeFault::RefusesUploads(cause) => Some(format!("{REFUSES_UPLOADS}{cause}")),
-            NodeFault::Damage(_, scrub) => {
-                Some(format!("{LAST_RUN}scrub found {} damaged or missing", blobs(scrub.quarantined + scrub.missing)))
-            }
+            NodeFault::Damage(count) => Some(format!("{LAST_RUN}checks found {} damaged or missing", blobs(count))),
             NodeFault::ScrubFailed(..) => Some(format!("{LAST_RUN}scrub failed")),
             NodeFault::GcFailed(..) => Some(format!("{LAST_RUN}garbage collection failed")),
             NodeFault::Replication(trouble) => Some(format!("{REPLICATION}{}", trouble.state.words())),
@@ -123,7 +140,8 @@ pub enum NodeFault<'a> {
     CatchingUp,
     DuplicateId(&'a str),
     MadeTwice(&'a str),
-    Damage(Timestamp, &'a ScrubReport),
+    /// The number of blobs that are damaged or missing.
+    Damage(u64),
     ScrubFailed(Timestamp, &'a str),
     GcFailed(Timestamp, &'a str),
     Replication(&'a ReplicationTrouble),
@@ -140,9 +158,7 @@ impl fmt::Display for NodeFault<'_> {
                 write!(f, "duplicate ID, to be resolved by the site that owns its ID range: {ids}")
             }
             Self::MadeTwice(advice) => f.write_str(advice),
-            Self::Damage(_, scrub) => {
-                write!(f, "the last scrub found {} damaged, {} missing", blobs(scrub.quarantined), scrub.missing)
-            }
+            Self::Damage(count) => write!(f, "has {} damaged or missing, and not yet replaced", blobs(*count)),
             Self::ScrubFailed(_, error) => write!(f, "the last scrub failed: {error}"),
             Self::GcFailed(_, error) => write!(f, "the last garbage collection failed: {error}"),
             Self::Replication(ReplicationTrouble { policy, missing, state, .. }) => {
@@ -271,10 +287,21 @@ pub struct ScrubReport {
     pub quarantined: u64,
     /// Blobs whose files are missing. The next push uploads them again.
     pub missing: u64,
+    /// Blobs that were found damaged or missing earlier, and have not been replaced.
+    #[serde(default)]
+    pub still_damaged: u64,
     /// Files that the metadata does not know, now in the trash.
     pub orphans: u64,
     /// Whether all blobs were read. If not, the next run continues from there.
     pub complete: bool,
+}
+
+impl ScrubReport {
+    /// The blobs that could not be served when the scrub passed them.
+    #[must_use]
+    pub const fn out_of_service(&self) -> u64 {
+        self.quarantined + self.missing + self.still_damaged
+    }
 }
 
 /// A new snapshot of the metadata.

@@ -77,7 +77,7 @@ pub enum ProblemKind {
     Blamed,
     /// This site's HTTPS certificate is missing, ends soon or can't be renewed.
     Certificate,
-    /// A scrub found damaged or missing blobs.
+    /// Blobs are damaged or missing.
     Damage,
     /// Images have no copy, or only one.
     Copies,

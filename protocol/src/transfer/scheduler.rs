@@ -22,10 +22,10 @@ pub const FIRST_RANGE: u64 = 4 * PIECE;
 
 const MAX_RANGE: u64 = 2 << 20;
 
-/// Bytes in flight from one source: four round trips, which cover repeated losses, and a reserve for delays at either end.
-const ROUND_TRIPS: f64 = 4.0;
+/// Bytes in flight from one source: six round trips, which cover repeated losses, and a reserve for delays at either end.
+const ROUND_TRIPS: f64 = 6.0;
 const RESERVE_SECONDS: f64 = 0.3;
-const MAX_RESERVE: f64 = (3 << 20) as f64;
+const MAX_RESERVE: f64 = (1 << 20) as f64;
 const MAX_IN_FLIGHT: u64 = 48 << 20;
 
 /// Bytes that may wait for an earlier range, beyond those in flight.
@@ -515,6 +515,35 @@ mod tests {
         assert!(second.source != first.source && second.range == first.range);
         assert!(!scheduler.received(first.id, PIECE, later) && scheduler.received(second.id, PIECE, later));
         assert_eq!(scheduler.prefix(), PIECE);
+    }
+
+    #[test]
+    fn fast_sources_that_died_do_not_pass_a_range_between_them() {
+        let (size, step, mut now) = (16 << 20, Duration::from_millis(100), Duration::ZERO);
+        let (mut scheduler, mut open) = (RangeScheduler::new(0..size, now), Vec::<RangeRequest>::new());
+        SITES.iter().for_each(|site| scheduler.add_source(*site, now));
+        while scheduler.prefix() < size {
+            now += step;
+            assert!(scheduler.stalled_for(now) < Duration::from_secs(30), "stalled at {}", scheduler.prefix());
+            open.extend(scheduler.tick(now));
+            let cancelled = scheduler.take_cancelled();
+            open.retain(|request| !cancelled.contains(&request.id));
+            open.extend(std::iter::from_fn(|| scheduler.request(u64::MAX, now)));
+            let fast = if now < Duration::from_secs(1) { 8 } else { 0 };
+            for (site, pieces) in SITES.into_iter().zip([fast, fast, 1]) {
+                for _ in 0..pieces {
+                    let Some(at) = open.iter().position(|request| request.source == site) else { break };
+                    let RangeRequest { id, range, .. } = &mut open[at];
+                    scheduler.answered(*id, u64::MAX, now);
+                    if !range.is_empty() && scheduler.received(*id, PIECE, now) {
+                        range.start += PIECE;
+                    }
+                    if range.is_empty() {
+                        scheduler.ended(open.remove(at).id, RangeEnd::Served, now);
+                    }
+                }
+            }
+        }
     }
 
     proptest! {

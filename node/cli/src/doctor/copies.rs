@@ -7,7 +7,7 @@ use super::checks::Check;
 use crate::plain::line;
 use crate::words::ago;
 
-/// The count, and a check for each finding. None at a site that does not count.
+/// A check for each finding, and the count: as a check of its own if all is well. None at a site that does not count.
 pub(crate) fn checks(status: &NodeStatus, now: Timestamp) -> Vec<Check> {
     let Some(counts) = &status.copies else { return Vec::new() };
     let mut figures = format!(
@@ -19,8 +19,12 @@ pub(crate) fn checks(status: &NodeStatus, now: Timestamp) -> Vec<Check> {
             figures.push_str(&format!(", {what}: {number}"));
         }
     }
-    let findings = counts.findings().into_iter().map(|found| {
+    let figures = format!("{figures} ({})", ago(now, counts.counted));
+    let mut findings = counts.findings();
+    let Some(last) = findings.last_mut() else { return vec![Check::ok("copies", figures)] };
+    last.examples = format!("{}; {figures}", last.examples);
+    let checks = findings.into_iter().map(|found| {
         Check::judged("copies", line(&format!("{}: {}", found.summary, found.examples)), Some(found.finding))
     });
-    findings.chain([Check::ok("copies", format!("{figures} ({})", ago(now, counts.counted)))]).collect()
+    checks.collect()
 }

@@ -141,6 +141,7 @@ pub struct Directory {
     /// One change at a time: they would only make each other decide again.
     turn: tokio::sync::Mutex<()>,
     id_shares: id_shares::IdShares,
+    changes: tokio::sync::watch::Sender<()>,
     scope: TaskScope,
 }
 
@@ -164,8 +165,8 @@ impl Directory {
                 book.given_out(of, postcard::from_bytes(&bytes).map_err(|_| damaged(&of.local()))?);
             }
         }
-        let (turn, id_shares) = Default::default();
-        let this = Arc::new(Self { store, book: CurrentSnapshot::new(book), turn, id_shares, scope });
+        let (turn, id_shares, changes) = Default::default();
+        let this = Arc::new(Self { store, book: CurrentSnapshot::new(book), turn, id_shares, changes, scope });
         this.refresh().await?;
         Ok(this)
     }
@@ -206,6 +207,12 @@ impl Directory {
             let known = book.last();
             book.take_all(entries.into_iter().filter(|entry| entry.at > known));
         });
+        self.changes.send_replace(());
+    }
+
+    /// A signal of each change that has been taken in.
+    pub(crate) fn changes(&self) -> tokio::sync::watch::Receiver<()> {
+        self.changes.subscribe()
     }
 
     /// Changes something: `decide` says what, on the book as it is then. It is asked again when something else changed

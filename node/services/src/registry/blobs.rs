@@ -17,7 +17,7 @@ pub enum BlobError {
     /// The repository does not hold it.
     #[error("this repository holds no blob of that digest")]
     Unknown,
-    /// A scrub found its bytes damaged.
+    /// Its bytes were found damaged, and no other site has replaced them.
     #[error("the bytes of this blob were found damaged and set aside: push it again")]
     Damaged,
     /// A live manifest needs it.
@@ -101,7 +101,7 @@ impl Registry {
         if size.is_none()
             && let Some(place) = self.proxied_for(permit)
         {
-            size = self.mirror.size_there(&place, digest).await?;
+            size = Box::pin(self.mirror.size_there(&place, digest)).await?;
         }
         Ok(Blob { digest: *digest, size: size.ok_or(why)? })
     }
@@ -164,10 +164,10 @@ impl Registry {
         };
         let Some(wanted) = Box::pin(self.fetch.wanted(permit.repository(), digest)).await? else { return Err(why) };
         match Box::pin(self.fetch.from_sites(wanted)).await {
+            Err(FetchError::Absent | FetchError::Unreachable(_)) if matches!(why, BlobError::Damaged) => Err(why),
             Err(why @ FetchError::Unreachable(_)) if Box::pin(self.fetch.misses_a_site(permit.repository())).await => {
                 Err(BlobError::SiteAway(why))
             }
-            Err(FetchError::Absent) if matches!(why, BlobError::Damaged) => Err(why),
             coming => Ok(ReadableBlob::Coming(coming?)),
         }
     }

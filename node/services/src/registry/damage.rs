@@ -86,10 +86,11 @@ impl Registry {
     pub async fn repair_blobs(&self) {
         // The next attempt at each blob, and the pause after it.
         let mut due = BTreeMap::<Digest, (Duration, Duration)>::new();
-        let mut found = self.store.damaged_earlier().await.unwrap_or_default();
+        let mut signal = self.store.damage_signal();
         loop {
-            let now = self.clock.monotonic();
-            due.extend(found.into_iter().map(|digest| (digest, (now, FIRST_PAUSE))));
+            signal.mark_unchanged();
+            let (damaged, now) = (self.store.damaged_blobs().await.unwrap_or_default(), self.clock.monotonic());
+            due = damaged.into_iter().map(|it| (it, due.get(&it).copied().unwrap_or((now, FIRST_PAUSE)))).collect();
             let ready: Vec<_> = due.extract_if(.., |_, (at, _)| *at <= now).collect();
             for (digest, (_, pause)) in ready {
                 if !Box::pin(self.repair_blob(&digest)).await {
@@ -97,29 +98,22 @@ impl Registry {
                 }
             }
             let wait = due.values().map(|(at, _)| at.saturating_sub(self.clock.monotonic())).min();
-            found = tokio::select! {
-                found = self.store.newly_damaged() => found,
-                () = self.clock.sleep(wait.unwrap_or_default()), if wait.is_some() => Vec::new(),
-            };
+            tokio::select! {
+                _ = signal.changed() => {}
+                () = self.clock.sleep(wait.unwrap_or_default()), if wait.is_some() => {}
+            }
         }
     }
 
-    /// Returns whether nothing more is to be done for a blob. A proxy cache and a metered site leave it to the next pull.
+    /// Returns whether a blob was repaired. A proxy cache and a metered site leave it to the next pull.
     async fn repair_blob(&self, digest: &Digest) -> bool {
-        let meta = self.store.meta();
-        if matches!(meta.held(digest).await, Ok(row) if row.as_ref().is_none_or(|row| row.quarantined.is_none())) {
-            return true;
-        } else if self.mesh.member().is_none() {
+        if self.mesh.member().is_none() || self.fetch.is_metered_here() {
             return false;
-        } else if self.fetch.is_metered_here() {
-            return true;
         }
-        let mut is_done = true;
-        for repository in meta.blob_repositories(digest, REPOSITORIES).await.unwrap_or_default() {
+        for repository in self.store.meta().blob_repositories(digest, REPOSITORIES).await.unwrap_or_default() {
             if matches!(self.fetch.wanted(&repository, digest).await, Ok(None)) {
                 continue;
             }
-            is_done = false;
             if let Some(pace) = self.background_pace(&repository).await
                 && self.fetch.paced_blob(&repository, digest, pace).await.is_ok()
             {
@@ -127,6 +121,6 @@ impl Registry {
                 return true;
             }
         }
-        is_done
+        false
     }
 }

@@ -147,15 +147,20 @@ impl Registry {
         }
         let parts = &image.parts.all;
         let missing = image.here.iter().filter(|had| !**had).count();
-        let Some(turn) = turn else {
-            return Ok(format!(
-                "this site lacks {missing} of the image's {} parts: other sites are asked",
-                parts.len()
-            ));
-        };
+        let mut missing = format!("this site lacks {missing} of the image's {} parts", parts.len());
+        let damaged = self.store.damaged_blobs().await.map_err(InternalFault::from)?;
+        let mut count = 0;
+        for part in parts.iter().filter(|part| damaged.contains(part)) {
+            // A manifest may name a digest that only another project holds.
+            count +=
+                usize::from(self.store.meta().blob(&image.name, part).await.map_err(InternalFault::from)?.is_some());
+        }
+        if count > 0 {
+            missing = format!("{missing} ({count} found damaged here)");
+        }
+        let Some(turn) = turn else { return Ok(format!("{missing}: other sites are asked")) };
         let holders = self.holders(image, turn).await?;
         let list = |names: &[String]| some(names.iter().map(String::as_str));
-        let missing = format!("this site lacks {missing} of the image's {} parts", parts.len());
         Ok(match (&*holders.complete, &*holders.silent) {
             ([], []) => format!("{missing}, and no site has the complete image"),
             ([], away) => {
@@ -206,7 +211,12 @@ impl Registry {
             }
         }
         drop(answers);
+        // A site that does not answer may have any part.
+        let mut anywhere = here.to_vec();
         while let Some((peer, has)) = answered.recv().await {
+            for (at, is_held) in anywhere.iter_mut().enumerate() {
+                *is_held |= has.as_ref().is_none_or(|had| had.get(at) == Some(&true));
+            }
             let has = has.map(|had| judged(&peer, &had));
             sites.push(holder(self.mesh.name_of(&peer), has, seen.get(&peer).copied()));
         }
@@ -214,6 +224,12 @@ impl Registry {
             for site in sites.iter_mut().filter(|site| site.state == "lacks") {
                 site.reason = Some(format!("or it does not tell: {refusal}"));
             }
+        } else if let lost @ 1.. = anywhere.iter().filter(|is_held| !**is_held).count()
+            && self.mirror.place(&name).is_none()
+            && sites.iter().all(|site| site.state != "whole")
+        {
+            let reason = format!("no site has {lost} of the image's {} parts: push it again", anywhere.len());
+            sites.iter_mut().for_each(|site| site.reason = Some(reason.clone()));
         }
         sites.sort_unstable_by(|a, b| a.site.cmp(&b.site));
         let named = |is: &dyn Fn(&str) -> bool| {

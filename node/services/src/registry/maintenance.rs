@@ -135,6 +135,7 @@ impl Upkeep {
             uploads: parts.store.uploads().count(),
             gc: self.jobs.latest::<GcJob>().map(|(ended, outcome)| LastRun { ended, outcome }),
             scrub: self.jobs.latest::<ScrubJob>().map(|(ended, outcome)| LastRun { ended, outcome }),
+            damaged_blobs: Some(parts.store.damaged_blobs().await?.len() as u64),
             snapshot: parts.snapshots.newest(),
             out_of_mesh: None,
             other_sites: Vec::new(),
@@ -147,6 +148,7 @@ impl Upkeep {
             replication: self.replication.borrow().clone(),
             copies: None,
             silent_proxy: None,
+            outbound_proxy: None,
             catching_up: false,
             outage: Default::default(),
         })
@@ -211,7 +213,14 @@ mod tests {
         assert_eq!(status.ailment().unwrap(), "the last scrub failed");
         let found = ScrubReport { quarantined: 2, missing: 1, ..ScrubReport::default() };
         status.scrub = Some(LastRun { ended: Timestamp(0), outcome: Ok(found) });
-        assert_eq!(status.ailment().unwrap(), "the last scrub found 3 blobs damaged or missing");
+        for (damaged, ailment) in [
+            (Some(0), "the last garbage collection failed"),
+            (Some(1), "the last checks found 1 blob damaged or missing"),
+            (None, "the last checks found 3 blobs damaged or missing"),
+        ] {
+            status.damaged_blobs = damaged;
+            assert_eq!(status.ailment().unwrap(), ailment);
+        }
         status.disk.refusing_uploads = Some("97% used".into());
         assert_eq!(status.ailment().unwrap(), "refuses uploads: 97% used");
         status.read_only = Some("sync failed".into());

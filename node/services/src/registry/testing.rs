@@ -21,6 +21,7 @@ pub fn healthy() -> Status {
         uploads: 2,
         gc: None,
         scrub: None,
+        damaged_blobs: Some(0),
         snapshot: Some(Timestamp(3_600_000)),
         out_of_mesh: None,
         other_sites: Vec::new(),
@@ -33,6 +34,7 @@ pub fn healthy() -> Status {
         replication: Vec::new(),
         copies: None,
         silent_proxy: None,
+        outbound_proxy: None,
         catching_up: false,
         outage: Default::default(),
     }

@@ -5,6 +5,7 @@
 //! blobs/<algorithm>/<first two hex>/<hex>.tree   the tree over them, above one group
 //! trash/<milliseconds>-<algorithm>-<hex>[.tree]  removed, until its time is over
 //! quarantine/<algorithm>-<hex>[.tree]            damaged, until a person looks
+//! quarantine/<algorithm>-<hex>.missing           empty; the blob's file was gone
 //! ```
 //!
 //! The fan-out directories are made, and their names synced, at start, so that a commit syncs one directory: that of its name.
@@ -233,7 +234,12 @@ impl Inner {
 
     fn quarantine(&self, digest: &Digest) -> Result<bool, BlobStoreError> {
         self.check_health()?;
-        self.set_aside(digest, &self.quarantine_path(digest))
+        let path = self.quarantine_path(digest);
+        let is_there = self.set_aside(digest, &path)?;
+        if !is_there && let Err(error) = self.fs.open(&path.with_extension("missing"), Access::Create) {
+            tracing::warn!(%digest, %error, "a missing blob can't be noted: after a restart, the next scrub reports it");
+        }
+        Ok(is_there)
     }
 
     fn quarantine_path(&self, digest: &Digest) -> PathBuf {
@@ -368,7 +374,7 @@ impl BlobStore for FileBlobs {
     }
 
     fn list_damaged(&self) -> Answer<'_, Vec<Digest>> {
-        let digest = |entry: &DirEntry| entry.name.trim_end_matches(".tree").replacen('-', ":", 1).parse().ok();
+        let digest = |entry: &DirEntry| entry.name.split('.').next()?.replacen('-', ":", 1).parse().ok();
         Box::pin(self.run("list quarantine", move |inner| {
             Ok(inner.fs.list(&inner.quarantine)?.iter().filter_map(digest).collect())
         }))

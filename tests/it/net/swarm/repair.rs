@@ -23,6 +23,11 @@ fn scrub_finds_one(site: &Site) {
     assert_eq!(scrub["quarantined"], 1, "{scrub}");
 }
 
+#[track_caller]
+fn damaged_blobs(site: &Site) -> serde_json::Value {
+    site.node.admin().get("/api/v2.0/mesh/node/status").expect(200).json()["damaged_blobs"].clone()
+}
+
 /// The sound groups of a private blob in the quarantine are of no use to a public repository that names its digest.
 fn quarantine_stays_private(hub: &Site, shop: &Site) {
     push::project(&shop.node.admin(), "private", false);
@@ -31,6 +36,11 @@ fn quarantine_stays_private(hub: &Site, shop: &Site) {
     secret.publish(shop, &[]);
     flip(&secret.file(shop), SIZE - 1);
     scrub_finds_one(shop);
+    // No other site has it, so it stays damaged, also for the next scrub.
+    let scrub = shop.node.admin().send("POST", "/api/v2.0/mesh/node/scrub", &[], &[]).expect(200).json();
+    assert_eq!((&scrub["still_damaged"], damaged_blobs(shop)), (&1.into(), 1.into()), "{scrub}");
+    let why = shop.node.cli(&["why", "pull", "private/plans:1"]).everything();
+    assert!(why.contains("1 found damaged here"), "{why}");
 
     let bait = Layer::from(("library/bait", secret.bytes));
     push::manifest(&shop.node.admin(), &bait.repository, "1", &bait.manifest()).expect(201);
@@ -54,6 +64,7 @@ fn only_the_damaged_or_the_wanted_part_of_a_blob_is_fetched() {
         layer.await_at(shop);
         let moved = received(shop) - before;
         assert!(moved < MIB as u64, "{}: {moved} bytes moved", layer.repository);
+        wait::until("a status without damage", SOON, || (damaged_blobs(shop) == 0).then_some(()));
     };
 
     let (layer, before) = (damaged(&hub, &shop, "library/scrubbed"), received(&shop));
@@ -76,8 +87,9 @@ fn only_the_damaged_or_the_wanted_part_of_a_blob_is_fetched() {
     scrub_finds_one(&shop);
     shop.node.kill9();
     assert!(!layer.is_at(&shop));
-    shop.host.link().heal();
     shop.node.restart();
+    assert_eq!(damaged_blobs(&shop), 1);
+    shop.host.link().heal();
     is_repaired(&layer, &shop, before);
 
     quarantine_stays_private(&hub, &shop);

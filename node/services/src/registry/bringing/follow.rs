@@ -71,6 +71,7 @@ impl Registry {
     /// Keeps wanted and held equal, for as long as the node runs.
     pub async fn follow_placement(&self) {
         let (mut commits, mut follower) = (self.store.meta().commits(), Follower::default());
+        let mut directory = self.directory.changes();
         loop {
             commits.mark_unchanged();
             let ticket = self.bringing.asked.load(Ordering::Acquire);
@@ -92,6 +93,7 @@ impl Registry {
             if follower.pass.is_none() && follower.changes.repositories.is_empty() {
                 tokio::select! {
                     Ok(()) = commits.changed(), if has_policies => {}
+                    Ok(()) = directory.changed(), if !has_policies => {}
                     () = self.bringing.wake.notified() => {}
                     () = self.clock.sleep(TICK) => {}
                 }

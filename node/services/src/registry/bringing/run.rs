@@ -138,6 +138,7 @@ impl Drop for Run<'_> {
         if let Some(work) = board.policies.get_mut(&self.key) {
             work.jobs = work.jobs.saturating_sub(1);
         }
+        self.registry.bringing.wake.notify_one();
     }
 }
 

@@ -33,6 +33,7 @@ const PERIOD: Duration = Duration::from_millis(900);
 #[derive(Debug, Default)]
 pub(super) struct Published {
     at: Duration,
+    has_jobs: bool,
     figures: Vec<(State, u64, u64, u64)>,
 }
 
@@ -143,7 +144,9 @@ impl Registry {
     /// Updates the metrics and the problems, and tells listeners if something has changed.
     pub(super) fn publish_figures(&self, published: &mut Published) {
         let (now, at, board) = (self.clock.monotonic(), self.now(), self.board());
-        if now < published.at + PERIOD || board.is_stale && !board.policies.is_empty() {
+        let has_jobs = board.policies.values().any(|work| work.jobs > 0);
+        let has_finished = published.has_jobs && !has_jobs;
+        if now < published.at + PERIOD && !has_finished || board.is_stale && !board.policies.is_empty() {
             return;
         }
         let all: Vec<_> = board.policies.values().map(|it| (it, board.figures(it, &|_| true, (now, at)))).collect();
@@ -170,6 +173,6 @@ impl Registry {
         if figures != published.figures {
             self.announce(ChangeTopic::Replication);
         }
-        *published = Published { at: now, figures };
+        *published = Published { at: now, has_jobs, figures };
     }
 }

@@ -47,9 +47,12 @@ impl JobKind for ScrubJob {
                 }
             }
         };
-        let ScrubReport { blobs, bytes, quarantined, missing, complete, .. } = report;
+        let ScrubReport { blobs, bytes, quarantined, missing, still_damaged, complete, .. } = report;
         job.progress(blobs, (!complete).then_some(total), "blobs");
         job.log(format!("blobs read: {blobs} ({bytes} bytes), damaged: {quarantined}, missing: {missing}"));
+        if still_damaged > 0 {
+            job.log(format!("found damaged or missing earlier, and not yet replaced: {still_damaged}"));
+        }
         if let Some(metrics) = upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
             metrics.scrubbed(blobs, bytes, quarantined);
         }

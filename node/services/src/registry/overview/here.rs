@@ -60,11 +60,10 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
             let advice = "Decide whether the images of both belong together, and if so merge the projects.";
             Problem::new(Kind::Twins, Warning, summary, advice).because([why])
         }
-        NodeFault::Damage(ended, _) => {
+        NodeFault::Damage(_) => {
             let advice = "Check the disk. Push the affected images again, unless another site holds them.";
             Problem::new(Kind::Damage, Error, format!("{site} has damaged or missing blobs."), advice)
-                .since(ended)
-                .because([fault.to_string()])
+                .because([format!("{site} {fault}")])
                 .command("portolan job list scrub")
         }
         NodeFault::ScrubFailed(ended, error) => failed("scrub", ended, error).command("portolan job list scrub"),
