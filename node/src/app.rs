@@ -13,6 +13,7 @@ mod ports;
 mod recovery;
 mod seeds;
 mod sites;
+mod tunnels;
 mod workers;
 
 use std::future::Future;
@@ -39,7 +40,6 @@ use crate::mesh::records::SiteRecords;
 use crate::mesh::services::Exchanges;
 use crate::mesh::{OpenSite, Site};
 use crate::policy::Gate;
-use crate::proxy::OutboundProxy;
 use crate::registry::maintenance::{Upkeep, UpkeepParts};
 use crate::registry::migration::{Migration, OpenMigration};
 use crate::registry::mirror::{LocalUpstreamSettings, Mirror, OpenMirror};
@@ -222,7 +222,11 @@ async fn live(config: &Config, world: &World, untold: &mut Option<String>) -> Re
         taken = take_up_invitation(config, world) => taken?,
         () = signals.next() => return Ok(()),
     }
-    let acme = config.http.acme.as_ref().map(|table| acme::AcmeSettings::read(table, &*world.fs)).transpose()?;
+    let proxy = config.proxy.outbound().unwrap_or_default();
+    for cause in proxy.iter().flat_map(|proxy| &proxy.ignored) {
+        tracing::warn!(cause, "a proxy variable is ignored");
+    }
+    let acme = config.http.acme.as_ref().map(|table| acme::AcmeSettings::read(table, proxy, &*world.fs)).transpose()?;
     let certificates = Arc::new(ports::Awaited::default());
     let server = ports::take(config, &world.clock, &certificates).await?;
     let node = Node::open(config, world, untold).await?;
@@ -472,6 +476,9 @@ impl Node {
     /// A full disk is no reason not to start: pulls still work, and deletes make room.
     fn announce(&self, config: &Config, world: &World, bound: &BoundAddresses) {
         let address = WelcomeAddress::of(config, bound.main, &host_name());
+        if address.is_guess {
+            self.registry.note_guessed_host(&address.registry);
+        }
         let mut own = config.clone();
         own.http.public_url = None;
         self.registry.open_to_adapters(AdapterAccess {
@@ -591,11 +598,7 @@ async fn open_mirror(
     scope: &TaskScope,
 ) -> Result<Mirror, ServeError> {
     let invalid = |error: String| ServeError::Process(io::Error::new(io::ErrorKind::InvalidInput, error));
-    let through = config.proxy.through.as_ref().map(|text| {
-        let origin = text.parse().map_err(|error| invalid(format!("proxy.through: {error}")))?;
-        let except = config.proxy.direct.iter().flat_map(|list| list.split(',')).map(|one| one.trim().to_owned());
-        Ok::<_, ServeError>(OutboundProxy { origin, login: None, except: except.collect() })
-    });
+    let through = config.proxy.outbound().map_err(|error| invalid(format!("proxy.through {error}")))?;
     let parts = OpenMirror {
         store: Arc::clone(store),
         directory: Arc::clone(directory),
@@ -605,7 +608,7 @@ async fn open_mirror(
         fs: Arc::clone(&world.fs),
         network: Arc::new(RealNetwork),
         scope: scope.clone(),
-        own: LocalUpstreamSettings { credentials: config.proxy.credentials.clone(), through: through.transpose()? },
+        own: LocalUpstreamSettings { credentials: config.proxy.credentials.clone(), through },
         most: Some(config.proxy.cache.0).filter(|most| *most > 0),
         note: Note::at(Arc::clone(&world.fs), &config.storage.data, "caches"),
     };

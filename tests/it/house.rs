@@ -22,7 +22,7 @@ const FLOORS: &[&[&str]] = &[
     &["workers"],
     &["telemetry"],
     &["config", "world", "wire"],
-    &["cost"],
+    &["cost", "egress"],
 ];
 
 /// What each package may depend on within the workspace.

@@ -19,6 +19,10 @@ const CLIENT_LIMIT: &str = "600";
 /// What a daemon gets between the polite signal and the final one.
 const GRACE: Duration = Duration::from_secs(20);
 
+/// The machine's proxy settings. No program of a story inherits them.
+const PROXY_VARIABLES: [&str; 8] =
+    ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "all_proxy", "no_proxy"];
+
 /// A signal by the name that `kill` knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Signal {
@@ -73,7 +77,9 @@ impl Daemon {
         let mut command = Command::new(tools::require("setpriv"));
         // What a developer's shell says to a node of theirs is not meant for this one.
         for (inherited, _) in env::vars_os() {
-            if inherited.to_string_lossy().starts_with("PORTOLAN_") {
+            if inherited.to_string_lossy().starts_with("PORTOLAN_")
+                || PROXY_VARIABLES.iter().any(|name| inherited == *name)
+            {
                 command.env_remove(inherited);
             }
         }
@@ -212,11 +218,12 @@ impl Finished {
 pub fn run(program: &Path, arguments: &[String], environment: &[(String, String)], folder: Option<&Path>) -> Finished {
     let mut command = Command::new(tools::require("timeout"));
     command.args(["--kill-after=5", CLIENT_LIMIT]).arg(program).args(arguments).stdin(Stdio::null());
-    command.envs(environment.iter().cloned());
-    // No proxy or credential of the machine may take part in a story.
-    for inherited in ["HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy", "DOCKER_HOST", "REGISTRY_AUTH_FILE"] {
+    for inherited in PROXY_VARIABLES {
         command.env_remove(inherited);
     }
+    command.envs(environment.iter().cloned());
+    // No credential of the machine may take part in a story.
+    command.env_remove("DOCKER_HOST").env_remove("REGISTRY_AUTH_FILE");
     if let Some(folder) = folder {
         command.current_dir(folder);
     }

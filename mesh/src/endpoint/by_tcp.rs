@@ -41,6 +41,34 @@ async fn dial(from: &Site, to: NodeKey, addresses: &[PeerAddress], lane: Lane) -
     }
 }
 
+/// Leads every tunnel to one address, or refuses it.
+struct TunnelsTo(Option<SocketAddr>);
+
+impl TunnelDialer for TunnelsTo {
+    fn open(&self, _: SocketAddr, _: TuneSocket) -> Option<OpeningTunnel<'_>> {
+        Some(Box::pin(async {
+            let stream = TcpStream::connect(self.0.ok_or(io::ErrorKind::PermissionDenied)?).await?;
+            Ok(Box::new(stream) as Box<dyn TunnelStream>)
+        }))
+    }
+}
+
+#[tokio::test]
+async fn a_peer_is_reached_through_a_tunnel_or_else_directly() {
+    let (two, other) = (site(3, Guards::default()), site(4, Guards::default()));
+    let [at, elsewhere] = [&two, &other].map(|site| site.endpoint.local_tcp_addr().unwrap());
+    for (dialled, tunnel, is_reached) in
+        [(elsewhere, Some(at), true), (at, None, true), (elsewhere, Some(elsewhere), false)]
+    {
+        let one = site(2, Guards::default());
+        one.endpoint.use_tunnels(Arc::new(TunnelsTo(tunnel)));
+        let met = dial(&one, two.key, &[PeerAddress::Tcp(dialled)], Lane::Control).await;
+        let expected = if is_reached { Ok((LinkTransport::Tcp, Some(dialled))) } else { Err(HelloError::NotProven) };
+        assert_eq!(met.map(|met| (met.link.path(), met.link.remote())), expected);
+        assert_eq!(soon(one.endpoint.dial_back(two.key, PeerAddress::Tcp(dialled))).await.is_some(), is_reached);
+    }
+}
+
 #[tokio::test]
 async fn two_sites_meet_over_tcp_and_either_begins() {
     let (one, two) = (site(2, Guards::default()), site(3, Guards::default()));

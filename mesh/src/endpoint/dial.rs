@@ -15,10 +15,9 @@ use protocol::seam::Sleep;
 use quinn::ConnectionError;
 use rustls_pki_types::ServerName;
 use serde::{Deserialize, Serialize};
-use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, TlsStream};
 
-use super::{Inner, socket};
+use super::Inner;
 use crate::certificate::ExpectedPeer;
 use crate::hello::HelloError;
 use crate::link::{CloseCode, Lane, Link, LinkContext, quic, tcp};
@@ -86,34 +85,35 @@ impl Inner {
         let by_quic = quic::client(&inner.tls, whom, lane, limits, *guards).map_err(|_| HelloError::NotProven)?;
         let by_tcp = inner.tls.client(whom, lane.alpn()).map_err(|_| HelloError::NotProven)?;
         let by_tcp = TlsConnector::from(Arc::new(by_tcp));
-        let tries = addresses.iter().take(MAX_TRIED).zip(0_u32..).map(|(address, number)| {
-            let reached: Try<'_> = match *address {
+        let mut tries: Vec<Try<'_>> = Vec::new();
+        for (address, number) in addresses.iter().take(MAX_TRIED).zip(0_u32..) {
+            match *address {
                 PeerAddress::Quic(address) => {
                     let (turn, config) = (clock.sleep(STAGGER * number), by_quic.clone());
-                    Box::pin(async move {
+                    tries.push(Box::pin(async move {
                         turn.await;
                         let dialled =
                             inner.quic.connect_with(config, address, NAME).map_err(|_| HelloError::NotReached)?;
                         let connection = dialled.await.map_err(|error| not_reached(&error))?;
                         quic::link(connection, true, &inner.setting).ok_or(HelloError::NotProven)
-                    })
+                    }));
                 }
                 PeerAddress::Tcp(address) => {
-                    let (turn, tls) = (clock.sleep(TCP_AFTER + STAGGER * number), by_tcp.clone());
-                    Box::pin(async move {
-                        turn.await;
-                        let stream = TcpStream::connect(address).await.map_err(|_| HelloError::NotReached)?;
-                        socket::tune(&stream).map_err(|_| HelloError::NotReached)?;
-                        let name = ServerName::try_from(NAME).map_err(|_| HelloError::NotReached)?;
-                        let tls = tls.connect(name, stream).await.map_err(|error| not_proven(&error))?;
-                        tcp::dialled(TlsStream::Client(tls), &inner.setting).await.ok_or(HelloError::NotProven)
-                    })
+                    for (way, rank) in inner.tcp_ways(address).zip(1_u32..) {
+                        let (turn, tls) = (clock.sleep(TCP_AFTER * rank + STAGGER * number), by_tcp.clone());
+                        tries.push(Box::pin(async move {
+                            turn.await;
+                            let stream = way.connect().await.map_err(|_| HelloError::NotReached)?;
+                            let name = ServerName::try_from(NAME).map_err(|_| HelloError::NotReached)?;
+                            let tls = tls.connect(name, stream).await.map_err(|error| not_proven(&error))?;
+                            tcp::dialled(TlsStream::Client(tls), &inner.setting).await.ok_or(HelloError::NotProven)
+                        }));
+                    }
                 }
-            };
-            reached
-        });
+            }
+        }
         tokio::select! {
-            reached = first(tries.collect()) => reached,
+            reached = first(tries) => reached,
             () = late => Err(HelloError::NotReached),
         }
     }

@@ -7,7 +7,6 @@ use protocol::identity::NodeKey;
 use quinn::TokioRuntime;
 use quinn::crypto::rustls::QuicClientConfig;
 use rustls_pki_types::ServerName;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::dial::NAME;
@@ -31,9 +30,13 @@ impl Endpoint {
                 endpoint.connect_with(config, address, NAME).ok()?.await.ok().map(drop)
             }
             PeerAddress::Tcp(address) => {
-                let stream = TcpStream::connect(address).await.ok()?;
-                let connecting = TlsConnector::from(Arc::new(tls)).connect(ServerName::try_from(NAME).ok()?, stream);
-                connecting.await.ok().map(drop)
+                let (tls, name) = (TlsConnector::from(Arc::new(tls)), ServerName::try_from(NAME).ok()?);
+                let mut tries = Vec::new();
+                for way in self.inner.tcp_ways(address) {
+                    let (tls, name) = (tls.clone(), name.clone());
+                    tries.push(Box::pin(async move { tls.connect(name, way.connect().await?).await.map(drop) }));
+                }
+                futures::future::select_ok(tries).await.ok().map(drop)
             }
         }
     }

@@ -19,12 +19,13 @@ mod routes;
 pub(crate) mod socket;
 #[cfg(test)]
 pub(crate) mod tests;
+mod tunnel;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use protocol::identity::{NodeKey, NodeSecret};
@@ -43,6 +44,7 @@ use caps::{Pass, Place, Places};
 pub use dial::{MAX_TRIED, PeerAddress, PeerAddressError, STAGGER, TCP_AFTER};
 pub use listener::Begun;
 pub use routes::LOOK_EVERY;
+pub use tunnel::{OpeningTunnel, TuneSocket, TunnelDialer, TunnelStream};
 
 /// The port of a site, unless configured otherwise.
 pub const PORT: u16 = 7420;
@@ -122,6 +124,7 @@ struct Inner {
     /// Those that outlive no shutting; the links' own get a moment to say farewell.
     tasks: Tasks,
     tcp: Option<SocketAddr>,
+    tunnels: OnceLock<Arc<dyn TunnelDialer>>,
     dials: Semaphore,
     places: Places,
     peers: Mutex<BTreeMap<(NodeKey, Lane), Vec<WeakLink>>>,
@@ -187,6 +190,7 @@ impl Endpoint {
             setting: LinkContext { limits, guards, clock, tasks },
             tasks: Tasks::default(),
             tcp: listener.as_ref().and_then(|listener| listener.local_addr().ok()),
+            tunnels: OnceLock::new(),
             dials: Semaphore::new(MAX_DIALS),
             places: Places::new(config.caps, guards),
             peers: Mutex::default(),

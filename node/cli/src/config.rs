@@ -43,7 +43,8 @@ impl Configuration {
 }
 
 fn show(session: &mut Session<'_>, origin: bool) -> Result<(), Failure> {
-    let loaded = session.configuration(Vec::new())?;
+    let mut loaded = session.configuration(Vec::new())?;
+    loaded.config.proxy.through = loaded.config.proxy.through.as_deref().map(ground::egress::without_login);
     let text = if origin { origins(&loaded)? } else { toml::to_string(&loaded.config).map_err(unwritable)? };
     let data = if origin {
         json!({ "config": loaded.config, "origins": loaded.origins })

@@ -21,7 +21,9 @@ use super::Global;
 use super::failure::{Code, Failure, chain};
 use super::login::{ADMIN, Login, Logins};
 use super::nearby::{keeps_data, waiting};
+use super::warnings::NodeWarnings;
 use ground::config::text;
+use ground::egress::{OutboundProxy, ProxyFailure};
 use ground::world::outbound::{Destination, HttpClient, OutboundError, OutboundHttp, OutboundLimits, TrustedRoots};
 
 /// The socket in the data directory through which the machine's operator talks to the node.
@@ -47,6 +49,7 @@ pub(super) struct Connection {
     authorization: Option<HeaderValue>,
     /// Which site is to answer, when it is not the node's own.
     site: Option<String>,
+    warnings: NodeWarnings,
     runtime: tokio::runtime::Runtime,
 }
 
@@ -89,6 +92,11 @@ impl Connection {
         Self { site: site.map(str::to_owned), ..self }
     }
 
+    /// The same, with the warnings about its changes added to these.
+    pub(super) fn reporting_to(self, warnings: &NodeWarnings) -> Self {
+        Self { warnings: warnings.clone(), ..self }
+    }
+
     /// The node at `url`.
     ///
     /// # Errors
@@ -120,7 +128,7 @@ impl Connection {
             Some(path) => TrustedRoots::Only(std::fs::read(path).map_err(|error| unreadable(path, &error))?),
             None => TrustedRoots::System,
         };
-        Self::with(Box::new(HttpClient::new(trust)), destination(url)?, None)
+        Self::with(Box::new(HttpClient::new(trust).through(OutboundProxy::from_environment())), destination(url)?, None)
     }
 
     /// The node at `url`, by these credentials.
@@ -137,7 +145,7 @@ impl Connection {
             None => TrustedRoots::System,
         };
         let authorization = basic(&login.user, login.password.reveal())?;
-        Self::with(Box::new(HttpClient::new(trust)), to, Some(authorization))
+        Self::with(Box::new(HttpClient::new(trust).through(OutboundProxy::from_environment())), to, Some(authorization))
     }
 
     /// Any destination, over any client.
@@ -151,7 +159,7 @@ impl Connection {
     ) -> Result<Self, Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| Failure::new(Code::Unreachable, format!("no runtime: {error}")))?;
-        Ok(Self { http, to, authorization, site: None, runtime })
+        Ok(Self { http, to, authorization, site: None, warnings: NodeWarnings::default(), runtime })
     }
 
     /// Asks for something.
@@ -283,7 +291,11 @@ impl Connection {
         if !body.is_empty() {
             request = request.header(CONTENT_TYPE, "application/json");
         }
+        let is_change = request.method_ref().is_some_and(|method| !method.is_safe());
         let answer = self.run(self.exchange(request, body, within))?;
+        if is_change {
+            self.warnings.add(answer.headers());
+        }
         Ok(Answer { status: answer.status(), body: answer.into_body() })
     }
 
@@ -359,6 +371,9 @@ impl Connection {
             return Failure::new(Code::Tls, format!("{} {speaks}", self.name())).next(next);
         }
         match error {
+            OutboundError::Connect(io) if ProxyFailure::of(io).is_some() => {
+                Failure::new(Code::Unreachable, cause).next("check HTTPS_PROXY or HTTP_PROXY, or add the node to NO_PROXY")
+            }
             OutboundError::Connect(io) if io.kind() == io::ErrorKind::PermissionDenied => {
                 Failure::new(Code::Denied, cause).next("the same command as the user the node runs as")
             }

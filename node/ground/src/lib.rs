@@ -2,6 +2,7 @@
 
 pub mod config;
 pub mod cost;
+pub mod egress;
 pub mod telemetry;
 pub mod workers;
 pub mod world;

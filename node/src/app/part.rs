@@ -151,6 +151,7 @@ impl Taken {
             clock: Arc::clone(&world.clock),
         });
         let endpoint = Arc::new(Endpoint::open(at, secret, door, Arc::clone(&world.clock), &*world.entropy)?);
+        tunnels::ProxyTunnels::install(&endpoint, config, &world.clock);
         let names = config.mesh.names().into_iter().map(|name| names::said(&name));
         let addresses: Vec<String> =
             names.chain(advertised(config).iter().map(ToString::to_string)).take(presence::MAX_ADDRESSES).collect();

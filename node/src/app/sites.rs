@@ -126,7 +126,7 @@ pub(super) async fn take_up(
         return Err(MeshStart::Used(data.display().to_string()).into());
     }
     let secret = identity::newcomer(config.storage.key.as_deref(), &*world.fs, data, &world.entropy)?;
-    let (membership, others) = admitted(&secret, &token, data, world, tell).await?;
+    let (membership, others) = admitted(&secret, &token, config, world, tell).await?;
     identity::join(&*world.fs, data, &world.entropy, &membership, &seeds::text(&token, &others))?;
     Ok(membership.site().unwrap_or_default())
 }
@@ -154,12 +154,12 @@ pub(super) async fn take_up_with_data(
         // What was done until now is told by who it was.
         ground.audit.drain(ground.store.meta()).await?;
         let mut another_key = false;
-        let (membership, others) = match admitted(&ground.secret, &token, data, world, tell).await {
+        let (membership, others) = match admitted(&ground.secret, &token, config, world, tell).await {
             // It comes back to a mesh that it left, where its key has ended for good.
             Err(MeshStart::NotJoined(MeshJoinError::Refused(JoinRefusal::Ended))) if config.storage.key.is_none() => {
                 another_key = true;
                 let another = identity::another_key(&*world.fs, data, &world.entropy)?;
-                admitted(&another, &token, data, world, tell).await?
+                admitted(&another, &token, config, world, tell).await?
             }
             outcome => outcome?,
         };
@@ -201,11 +201,11 @@ async fn is_with_others(ground: &Ground) -> Result<bool, ServeError> {
 async fn admitted(
     secret: &NodeSecret,
     token: &InvitationToken,
-    data: &Path,
+    config: &Config,
     world: &World,
     tell: &mut dyn FnMut(&str),
 ) -> Result<(MeshMembership, FallbackSites), MeshStart> {
-    let (chain, others) = ask(secret, token, data, world, tell).await?;
+    let (chain, others) = ask(secret, token, config, world, tell).await?;
     let membership = MeshMembership::by(token.root, chain);
     Ok((membership.ok_or(MeshStart::NotJoined(MeshJoinError::Malformed("no grant")))?, others))
 }
@@ -213,7 +213,7 @@ async fn admitted(
 async fn ask(
     secret: &NodeSecret,
     token: &InvitationToken,
-    data: &Path,
+    config: &Config,
     world: &World,
     tell: &mut dyn FnMut(&str),
 ) -> Result<(Vec<StoredRecord>, FallbackSites), MeshStart> {
@@ -222,11 +222,12 @@ async fn ask(
     } else {
         Ipv4Addr::UNSPECIFIED.into()
     };
-    let config = mesh::endpoint::EndpointConfig::new(SocketAddr::new(any, 0));
+    let at = mesh::endpoint::EndpointConfig::new(SocketAddr::new(any, 0));
     let door = Arc::new(Shut(MeshId::of(&token.root)));
-    let endpoint = Endpoint::open(config, secret, door, Arc::clone(&world.clock), &*world.entropy)?;
+    let endpoint = Endpoint::open(at, secret, door, Arc::clone(&world.clock), &*world.entropy)?;
+    let tunnels = tunnels::ProxyTunnels::install(&endpoint, config, &world.clock);
     let mut told = false;
-    let (marker, mut marked) = (data.join(cli::WAITING), None);
+    let (marker, mut marked) = (config.storage.data.join(cli::WAITING), None);
     let outcome = loop {
         let outcome = ask_once(&endpoint, secret.key(), token, world).await;
         if !is_to_wait(&outcome, told) || token.expires < world.clock.now() {
@@ -243,6 +244,9 @@ async fn ask(
         }
         world.clock.sleep(ASK_AGAIN).await;
     };
+    if let (Err(MeshStart::NotMet(_)), Some(failure)) = (&outcome, tunnels.and_then(|tunnels| tunnels.last_failure())) {
+        tell(&failure);
+    }
     if marked.is_some() {
         let _ = world.fs.remove_file(&marker);
     }

@@ -162,6 +162,14 @@ requests! {
     }
 }
 
+/// The answer to a successful ping. Harbor's is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RegistryPingResp {
+    /// The HTTP proxy through which the registry was reached, without its login.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
+}
+
 /// What a request to create, update or ping a registry asks for. `None` leaves a field unchanged.
 #[derive(Clone, Debug)]
 pub struct RegistryChange {

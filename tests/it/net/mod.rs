@@ -1,9 +1,11 @@
 //! Real sites on real networks: bad lines, NAT, no UDP, partitions, kills; each site in a network of its own.
 
+mod company_proxy;
 mod nat;
 mod residency;
 mod schedules;
 mod sites;
+mod squid;
 mod swarm;
 mod versions;
 

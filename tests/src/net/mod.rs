@@ -133,7 +133,7 @@ impl Network {
         self.wire(number, Ipv4Addr::new(198, 18, 0, number))
     }
 
-    /// The same with a private address, for an upstream: a node accepts none in 198.18.0.0/15.
+    /// The same with an address in 10.0.0.0/8.
     pub fn private_host(&self) -> Host {
         let number = self.number();
         self.wire(number, Ipv4Addr::new(10, 0, 0, number))

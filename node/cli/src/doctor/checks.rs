@@ -110,6 +110,8 @@ pub fn all(facts: &Facts) -> Vec<Check> {
     let limits = facts.mesh.iter().flat_map(|mesh| &mesh.sites).filter_map(super::record_limits::check);
     let limits = limits.chain(facts.node.iter().flat_map(|status| crate::scan::checks(status, facts.now)));
     let limits = limits.chain(facts.node.iter().flat_map(|status| super::copies::checks(status, facts.now)));
+    let outbound = facts.node.iter().filter_map(|status| status.outbound_proxy.as_ref());
+    let limits = limits.chain(outbound.map(super::outbound_proxy::check));
     let limits = limits.chain(facts.falling_back.iter().map(super::fallback::check));
     let limits = limits.chain(facts.failing_sources.iter().map(super::sources::check));
     let limits = limits.chain(shared(facts).map(super::links::check));

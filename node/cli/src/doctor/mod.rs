@@ -8,6 +8,7 @@ pub mod facts;
 mod fallback;
 mod links;
 pub mod mounts;
+mod outbound_proxy;
 pub mod port;
 pub mod probe;
 mod reachability;

@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::connection::Connection;
+use crate::connection::{Connection, SHORT};
 use crate::failure::{Code, Failure};
 use crate::transport::{API, number, project as project_path, segment};
 use services::registry::governed::{GovernedResource, KindAccess, KindSpec, LabelKind};
+use wire::registry::RegistryPingResp;
 
 /// The items of one kind in one place.
 pub(crate) struct Collection<'a> {
@@ -107,7 +108,13 @@ impl<'a> Collection<'a> {
         self.node.delete(&self.path_of(id))
     }
 
-    pub(super) fn ping(&self, name: &str) -> Result<(), Failure> {
-        self.node.send(&format!("{}/ping", self.path), &json!({ "id": self.id(name)? }))
+    /// Returns the HTTP proxy that the node used, if its answer names one.
+    pub(super) fn ping(&self, name: &str) -> Result<Option<String>, Failure> {
+        let body = json!({ "id": self.id(name)? }).to_string();
+        let answer = self.node.ask(http::Method::POST, &format!("{}/ping", self.path), body.into(), SHORT)?;
+        if !answer.status.is_success() {
+            return Err(self.node.refusal(&answer));
+        }
+        Ok(serde_json::from_slice::<RegistryPingResp>(&answer.body).unwrap_or_default().proxy)
     }
 }

@@ -162,10 +162,13 @@ impl<const IN_PROJECT: bool, const OF_IDENTITY: bool> KindCommand<IN_PROJECT, OF
                 let name = text(&self.arguments, RENAME).unwrap_or(name);
                 session.done(&crate::plain::line(name), &json!({ "name": name }))
             }
-            "ping" => {
-                items.ping(name)?;
-                session.done(&format!("{name} answers"), &json!({ "name": name, "answers": true }))
-            }
+            "ping" => match items.ping(name)? {
+                None => session.done(&format!("{name} answers"), &json!({ "name": name, "answers": true })),
+                Some(proxy) => session.done(
+                    &format!("{name} answers through the proxy {}", crate::plain::line(&proxy)),
+                    &json!({ "name": name, "answers": true, "proxy": proxy }),
+                ),
+            },
             "delete" => {
                 let id = items.id(name)?;
                 session.sure(&format!("Delete the {} {name}?", self.commands.word))?;

@@ -9,6 +9,7 @@ use crate::connection::{Connection, unreadable};
 use crate::failure::{Code, Failure};
 use crate::login::Login;
 use crate::{Session, secret};
+use ground::egress::OutboundProxy;
 use ground::workers::TaskScope;
 use ground::world::{Network, RealNetwork};
 use services::proxy::{
@@ -65,10 +66,19 @@ impl Access {
         node: &Connection,
     ) -> Result<UpstreamClient, Failure> {
         let mut terms = terms(url)?;
-        let found = node.run(RealNetwork.resolve(terms.origin.host()));
-        let found = found.map_err(|error| {
-            Failure::new(Code::Unreachable, format!("{} can't be found: {error}", terms.origin.host()))
-        })?;
+        terms.through = OutboundProxy::from_environment();
+        let is_proxied = terms.through.as_ref().is_some_and(|proxy| proxy.server_for(terms.origin.target()).is_some());
+        let found = match node.run(RealNetwork.resolve(terms.origin.host())) {
+            Ok(found) => found,
+            // The proxy may know the name.
+            Err(_) if is_proxied => Vec::new(),
+            Err(error) => {
+                return Err(Failure::new(
+                    Code::Unreachable,
+                    format!("{} can't be found: {error}", terms.origin.host()),
+                ));
+            }
+        };
         terms.open = found.iter().filter_map(|address| address.to_string().parse().ok()).collect();
         if self.private_address {
             terms.open.extend(AddressBlock::PRIVATE);
@@ -77,7 +87,7 @@ impl Access {
         if let Some(path) = &self.certificates {
             terms.trust.authorities = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
         }
-        let here = found.iter().all(std::net::IpAddr::is_loopback);
+        let here = !found.is_empty() && found.iter().all(std::net::IpAddr::is_loopback);
         let private = terms.origin.is_secure() || here || session.global.allow_plain;
         terms.credentials = match login {
             Some(_) if !private => {

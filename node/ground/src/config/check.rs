@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::load::Origins;
 use super::origin::{ConfigError, ConfigOrigin};
 use super::{ByteSize, Config, Period};
+use crate::egress::OutboundProxy;
 
 /// The longest a bearer token may live: it can't be taken back before.
 const MAX_TOKEN_TTL: Duration = Duration::from_secs(300);
@@ -25,6 +26,9 @@ pub(super) fn check(config: &Config, origins: &Origins) -> Vec<ConfigError> {
     check.limits(config);
     check.scan(config);
     check.log(config);
+    if let Err(error) = OutboundProxy::new(config.proxy.through.as_deref(), None, |_| None) {
+        check.refuse("proxy.through", error.to_string(), Some("for example http://proxy.example.org:3128"));
+    }
     check.errors
 }
 
@@ -256,7 +260,6 @@ impl Check<'_> {
             self.refuse("scan.at_once", "takes a number from 1 to 64", None);
         }
         self.period("scan.timeout", scan.timeout);
-        self.size("scan.memory", scan.memory);
         self.size("scan.disk", scan.disk);
         self.period("scan.turn", scan.turn);
     }

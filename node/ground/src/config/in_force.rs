@@ -4,6 +4,7 @@ use super::Config;
 use super::keys::{self, Key};
 use super::load::Origins;
 use super::origin::ConfigOrigin;
+use crate::egress::without_login;
 
 /// The keys whose whole value is a secret.
 const SECRETS: [&str; 1] = ["mesh.join"];
@@ -40,9 +41,5 @@ fn masked(path: &str, value: String) -> String {
     if SECRETS.contains(&path) && !value.is_empty() {
         return MASK.into();
     }
-    let url = value.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1)));
-    match url {
-        Some((scheme, host)) => format!("{scheme}://{MASK}@{host}"),
-        None => value,
-    }
+    if path == "proxy.through" || value.contains("://") { without_login(&value) } else { value }
 }

@@ -25,6 +25,8 @@ use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::egress::{OutboundProxy, ProxyUrlError};
+
 pub use acme::AcmeConfig;
 pub use check::is_loopback;
 pub use host::{HostPattern, NoHost};
@@ -54,7 +56,7 @@ pub struct Config {
     pub limits: LimitsConfig,
     /// The mesh of sites.
     pub mesh: Mesh,
-    /// This node's local settings for upstream registries.
+    /// This node's local settings for upstream registries, and the HTTP proxy for its outbound connections.
     pub proxy: Proxy,
     /// A listener for container runtimes that do not name the upstream registry in their requests.
     pub mirror: MirrorConfig,
@@ -186,8 +188,8 @@ pub fn is_name(text: &str) -> bool {
     text.len() <= MAX_NAME && text.split('.').all(is_label) && !last.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// This node's local settings for upstream registries. The upstreams themselves are defined for the whole mesh with
-/// `portolan upstream`.
+/// This node's local settings for upstream registries, and the HTTP proxy for its outbound connections. The upstreams
+/// themselves are defined for the whole mesh with `portolan upstream`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Proxy {
@@ -195,14 +197,26 @@ pub struct Proxy {
     /// `NAME:PASSWORD` or Docker's `config.json`, or a Docker credential helper named `NAME.helper`.
     #[schemars(example = "/etc/portolan/upstreams")]
     pub credentials: Option<PathBuf>,
-    /// The HTTP proxy for connections to upstreams.
+    /// The HTTP proxy for upstreams, webhooks, identity providers, scanners, ACME and TCP links to other sites. A login
+    /// goes before the host, as `NAME:PASSWORD@`. Unset: the variables `HTTPS_PROXY` and `HTTP_PROXY`. Empty: no proxy.
     #[schemars(example = "http://proxy.example.org:3128")]
     pub through: Option<String>,
-    /// Upstreams that bypass the HTTP proxy: comma-separated domains (including subdomains), addresses and networks.
+    /// Hosts that bypass the HTTP proxy: comma-separated domains (including subdomains), addresses and networks.
+    /// Unset: the variable `NO_PROXY`.
     #[schemars(example = "registry.internal,10.0.0.0/8")]
     pub direct: Option<String>,
     /// Total disk space for cached upstream content. Zero: caches may grow until uploads would be refused.
     pub cache: ByteSize,
+}
+
+impl Proxy {
+    /// The HTTP proxies in force, by these keys or else by the variables of this process.
+    ///
+    /// # Errors
+    /// [`ProxyUrlError`], which a checked configuration does not have.
+    pub fn outbound(&self) -> Result<Option<OutboundProxy>, ProxyUrlError> {
+        OutboundProxy::new(self.through.as_deref(), self.direct.as_deref(), |name| std::env::var(name).ok())
+    }
 }
 
 impl Default for Proxy {

@@ -23,12 +23,16 @@ use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
 use tokio_rustls::TlsConnector;
 
 use super::given::believing;
+use super::{Network, RealNetwork};
+use crate::egress::{Duplex, EgressTarget, OutboundProxy, ProxyServer};
+
+/// The wait for the addresses that decide between the proxy and a direct connection.
+const LOOKUP: Duration = Duration::from_secs(5);
 
 /// Where a request goes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +53,16 @@ pub enum Destination {
     },
     /// HTTP over a socket of this machine.
     Socket(PathBuf),
+}
+
+impl Destination {
+    fn target(&self) -> Option<EgressTarget<'_>> {
+        match self {
+            Self::Plain { host, port } => Some(EgressTarget { secure: false, host, port: *port }),
+            Self::Tls { host, port } => Some(EgressTarget { secure: true, host, port: *port }),
+            Self::Socket(_) => None,
+        }
+    }
 }
 
 /// What a request may use.
@@ -142,6 +156,8 @@ pub enum TrustedRoots {
 #[derive(Debug)]
 pub struct HttpClient {
     trust: TrustedRoots,
+    proxy: Option<OutboundProxy>,
+    private_is_direct: bool,
     /// Made when the first request wants it.
     tls: OnceLock<Arc<ClientConfig>>,
 }
@@ -150,7 +166,28 @@ impl HttpClient {
     /// A client that believes certificates as `trust` says.
     #[must_use]
     pub const fn new(trust: TrustedRoots) -> Self {
-        Self { trust, tls: OnceLock::new() }
+        Self { trust, proxy: None, private_is_direct: false, tls: OnceLock::new() }
+    }
+
+    /// Sends requests through the proxy, apart from its exceptions.
+    #[must_use]
+    pub fn through(self, proxy: Option<OutboundProxy>) -> Self {
+        Self { proxy, ..self }
+    }
+
+    /// Reaches hosts with private addresses without the proxy.
+    #[must_use]
+    pub fn private_directly(self) -> Self {
+        Self { private_is_direct: true, ..self }
+    }
+
+    async fn proxy_for(&self, to: &Destination) -> Option<&ProxyServer> {
+        let (proxy, to) = (self.proxy.as_ref()?, to.target()?);
+        if !self.private_is_direct {
+            return proxy.server_for(to);
+        }
+        let lookup = async { tokio::time::timeout(LOOKUP, RealNetwork.resolve(to.host)).await };
+        proxy.checked_server_for(to, &[], async { lookup.await.ok().and_then(Result::ok).unwrap_or_default() }).await
     }
 
     /// The roots are read when a request wants them: most go to a socket of this machine.
@@ -187,22 +224,23 @@ impl HttpClient {
         Ok(TlsConnector::from(Arc::clone(self.tls.get_or_init(|| Arc::new(config)))))
     }
 
-    async fn connect(&self, to: &Destination) -> Result<Box<dyn Stream>, OutboundError> {
+    async fn connect(&self, to: &Destination, proxy: Option<&ProxyServer>) -> Result<Box<dyn Duplex>, OutboundError> {
         match to {
             Destination::Socket(path) => {
-                let stream = UnixStream::connect(path).await.map_err(OutboundError::Connect)?;
+                let path = super::SocketPath::of(path).map_err(OutboundError::Connect)?;
+                let stream = UnixStream::connect(path.path()).await.map_err(OutboundError::Connect)?;
                 Ok(Box::new(stream))
             }
             Destination::Plain { host, port } => {
-                let stream = TcpStream::connect((host.as_str(), *port)).await.map_err(OutboundError::Connect)?;
-                Ok(Box::new(stream))
+                reach(EgressTarget { secure: false, host, port: *port }, proxy).await.map_err(OutboundError::Connect)
             }
             Destination::Tls { host, port } => {
                 let name = ServerName::try_from(host.clone())
                     .map_err(|error| OutboundError::Tls(io::Error::new(io::ErrorKind::InvalidInput, error)))?;
                 let tls = self.tls()?;
-                let stream = TcpStream::connect((host.as_str(), *port)).await.map_err(OutboundError::Connect)?;
-                Ok(Box::new(tls.connect(name, stream).await.map_err(OutboundError::Tls)?))
+                let stream = reach(EgressTarget { secure: true, host, port: *port }, proxy).await;
+                let secured = tls.connect(name, stream.map_err(OutboundError::Connect)?).await;
+                Ok(Box::new(secured.map_err(OutboundError::Tls)?))
             }
         }
     }
@@ -214,15 +252,23 @@ impl HttpClient {
         pieces: Option<mpsc::Sender<Bytes>>,
         bounds: OutboundLimits,
     ) -> Result<Response<Bytes>, OutboundError> {
-        let connecting = tokio::time::timeout(bounds.connect, self.connect(to));
-        let stream = connecting.await.map_err(|_| OutboundError::Late(bounds.connect))??;
+        let proxy = self.proxy_for(to).await;
+        let late = |_| proxy.map_or(OutboundError::Late(bounds.connect), |proxy| OutboundError::Connect(proxy.late()));
+        let stream = tokio::time::timeout(bounds.connect, self.connect(to, proxy)).await.map_err(late)??;
         if !request.headers().contains_key(HOST) {
             request.headers_mut().insert(HOST, host_header(to));
+        }
+        let forwarder = proxy.filter(|_| matches!(to, Destination::Plain { .. }));
+        if let Some(proxy) = forwarder {
+            proxy.forward(&mut request);
         }
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
         let mut connection = pin!(connection);
         let mut answer = pin!(async {
             let response = sender.send_request(request).await.map_err(broken)?;
+            if let Some(proxy) = forwarder {
+                proxy.check_login(response.status()).map_err(OutboundError::Connect)?;
+            }
             if let Some(pieces) = pieces.filter(|_| response.status().is_success()) {
                 let (head, mut body) = response.into_parts();
                 while let Some(frame) = body.frame().await {
@@ -263,9 +309,11 @@ impl OutboundHttp for HttpClient {
     }
 }
 
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+async fn reach(to: EgressTarget<'_>, proxy: Option<&ProxyServer>) -> io::Result<Box<dyn Duplex>> {
+    let Some(proxy) = proxy else { return Ok(Box::new(TcpStream::connect((to.host, to.port)).await?)) };
+    let at = proxy.address();
+    proxy.enter(TcpStream::connect((at.host, at.port)).await.map_err(|why| proxy.unreachable(why))?, to).await
+}
 
 async fn whole(response: Response<hyper::body::Incoming>, limit: usize) -> Result<Response<Bytes>, OutboundError> {
     let (head, body) = response.into_parts();
@@ -280,13 +328,7 @@ fn broken(error: hyper::Error) -> OutboundError {
 }
 
 fn host_header(to: &Destination) -> HeaderValue {
-    let text = match to {
-        Destination::Plain { host, port } | Destination::Tls { host, port } if host.contains(':') => {
-            format!("[{host}]:{port}")
-        }
-        Destination::Plain { host, port } | Destination::Tls { host, port } => format!("{host}:{port}"),
-        Destination::Socket(_) => "localhost".into(),
-    };
+    let text = to.target().map_or_else(|| "localhost".into(), |target| target.to_string());
     HeaderValue::try_from(text).unwrap_or_else(|_| HeaderValue::from_static("localhost"))
 }
 

@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ground::egress::ProxyServer;
 use http::{Request, Response};
 use hyper::body::{Body as _, Frame, Incoming};
 use hyper::client::conn::http1::{self, Builder, SendRequest};
@@ -29,12 +30,18 @@ pub(super) struct Connection {
     sender: SendRequest<Outgoing>,
     // None once the connection has ended.
     driver: Option<Driver>,
+    /// The proxy that forwards its plain requests.
+    pub(super) forwarder: Option<ProxyServer>,
     /// When it was last used.
     pub(super) used: Duration,
 }
 
 impl Connection {
-    pub(super) async fn open(stream: Box<dyn Stream>, guards: Guards) -> hyper::Result<Self> {
+    pub(super) async fn open(
+        stream: Box<dyn Stream>,
+        forwarder: Option<ProxyServer>,
+        guards: Guards,
+    ) -> hyper::Result<Self> {
         let mut builder = Builder::new();
         if guards.has(Guard::Headers) {
             builder.max_buf_size(BUFFER).max_header_size(HEAD).max_headers(HEADERS);
@@ -42,7 +49,7 @@ impl Connection {
             builder.max_buf_size(64 * BUFFER).max_headers(100 * HEADERS);
         }
         let (sender, driver) = builder.handshake(TokioIo::new(stream)).await?;
-        Ok(Self { sender, driver: Some(Box::pin(driver)), used: Duration::ZERO })
+        Ok(Self { sender, driver: Some(Box::pin(driver)), forwarder, used: Duration::ZERO })
     }
 
     /// Lets the connection do what it can do now.
@@ -64,7 +71,10 @@ impl Connection {
     }
 
     /// Sends a request and waits for the head of its answer.
-    pub(super) async fn send(&mut self, request: Request<Outgoing>) -> hyper::Result<Response<Incoming>> {
+    pub(super) async fn send(&mut self, mut request: Request<Outgoing>) -> hyper::Result<Response<Incoming>> {
+        if let Some(proxy) = &self.forwarder {
+            proxy.forward(&mut request);
+        }
         let mut answer = Box::pin(self.sender.send_request(request));
         poll_fn(|cx| {
             if let Poll::Ready(answer) = answer.as_mut().poll(cx) {

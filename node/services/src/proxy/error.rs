@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ground::egress::ProxyFailure;
 use protocol::Digest;
 use protocol::manifest::ManifestParseError;
 
@@ -116,7 +117,7 @@ pub enum UpstreamError {
         cause: String,
     },
     /// Nobody there, no such name, or no way through.
-    #[error("{host} can't be reached")]
+    #[error("{host} can't be reached{}", proxy_cause(source))]
     Unreachable {
         /// Who.
         host: Arc<str>,
@@ -192,6 +193,11 @@ pub enum UpstreamError {
         /// What it did.
         fault: UpstreamViolation,
     },
+}
+
+/// The cause, if it lies with the HTTP proxy.
+fn proxy_cause(error: &io::Error) -> String {
+    ProxyFailure::of(error).map(|failure| format!(": {failure}")).unwrap_or_default()
 }
 
 /// Why a handshake failed, and what helps.

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ground::egress::OutboundProxy;
+use ground::world::{Network, SendQueue};
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, Method, StatusCode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -17,7 +19,7 @@ use super::error::{Stage, UpstreamError, UpstreamViolation};
 use super::guard::Guards;
 use super::place::{RemoteOrigin, RemoteUrl};
 use super::pool::{Question, Size};
-use super::terms::{OutboundProxy, UpstreamTerms};
+use super::terms::UpstreamTerms;
 use super::within::within;
 use super::{UpstreamClient, UpstreamSeams};
 
@@ -33,6 +35,12 @@ impl ReceiverUrl {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         RemoteUrl::parse(text).map(Self)
+    }
+
+    /// Whether its host has addresses, and none that is public or in `allowed`.
+    pub async fn is_closed(&self, allowed: &[AddressBlock], seams: &UpstreamSeams) -> bool {
+        let found = addresses(&self.0.origin, seams).await.unwrap_or_default();
+        !found.is_empty() && !found.iter().any(|address| is_open(*address, allowed))
     }
 }
 
@@ -57,11 +65,7 @@ impl WebhookClient {
         let mut terms = UpstreamTerms::new(url.origin.clone());
         (terms.open, terms.trust.insecure, terms.certificate_opens_private) = (allowed, insecure, false);
         terms.patience.answer = PATIENCE;
-        // A proxy would connect to a private address unchecked, so such a name takes the direct, guarded way.
-        if through.is_some() {
-            let found = addresses(&url.origin, &seams).await.unwrap_or_default();
-            terms.through = through.filter(|_| found.iter().all(|address| is_open(*address, &[])));
-        }
+        (terms.through, terms.private_is_direct) = (through, true);
         let scope = seams.scope.clone();
         let client = scope.run_blocking("read certificates", move || UpstreamClient::new(terms, seams)).await;
         Ok(Self { client: client.map_err(|lost| UpstreamError::Terms(lost.to_string()))??, url })
@@ -98,6 +102,7 @@ enum Carrier {
 /// metadata addresses stay closed.
 pub struct LogConnection {
     carrier: Carrier,
+    queue: Arc<SendQueue>,
     origin: RemoteOrigin,
     seams: UpstreamSeams,
 }
@@ -114,6 +119,7 @@ impl LogConnection {
     /// # Errors
     /// [`UpstreamError`].
     pub async fn open(origin: RemoteOrigin, is_udp: bool, seams: UpstreamSeams) -> Result<Self, UpstreamError> {
+        let queue = Arc::new(SendQueue::watching(Arc::clone(&seams.network)));
         let carrier = if is_udp {
             let found = addresses(&origin, &seams).await?;
             let first = *found.first().ok_or_else(|| unreachable(&origin, std::io::ErrorKind::NotFound.into()))?;
@@ -125,12 +131,12 @@ impl LogConnection {
         } else {
             let mut terms = UpstreamTerms::new(origin.clone());
             terms.open.extend(AddressBlock::PRIVATE);
-            let (network, clock) = (Arc::clone(&seams.network), Arc::clone(&seams.clock));
+            let (network, clock) = (Arc::clone(&queue) as Arc<dyn Network>, Arc::clone(&seams.clock));
             let dial = move || Dial::new(&terms, network, clock, Guards::default());
             let dial = seams.scope.run_blocking("read certificates", dial).await;
             Carrier::Stream(dial.map_err(|lost| UpstreamError::Terms(lost.to_string()))??.connect(&origin).await?)
         };
-        Ok(Self { carrier, origin, seams })
+        Ok(Self { carrier, queue, origin, seams })
     }
 
     /// Sends one message.
@@ -138,7 +144,7 @@ impl LogConnection {
     /// # Errors
     /// [`UpstreamError`].
     pub async fn send(&mut self, message: &[u8]) -> Result<(), UpstreamError> {
-        let Self { carrier, origin, seams } = self;
+        let Self { carrier, origin, seams, .. } = self;
         let sending = async {
             match carrier {
                 Carrier::Stream(stream) => stream.write_all(message).await.and(stream.flush().await),
@@ -149,12 +155,35 @@ impl LogConnection {
         sent.map_err(|error| unreachable(origin, error))
     }
 
-    /// Waits for this time. Syslog has no acknowledgements: that the connection stays open is the only sign of arrival.
+    /// Waits until the server's machine has acknowledged all bytes, and looks for that at this interval. A connection over
+    /// a dead link stays open for minutes.
+    ///
+    /// # Errors
+    /// [`UpstreamError`] if the connection ends, or nothing is acknowledged for a long time.
+    pub async fn acknowledged(&mut self, interval: Duration) -> Result<(), UpstreamError> {
+        let (mut least, mut progress) = (u64::MAX, self.seams.clock.monotonic());
+        loop {
+            let queue = Arc::clone(&self.queue);
+            let left = self.seams.scope.run_blocking("read a send queue", move || queue.unacknowledged()).await;
+            let now = self.seams.clock.monotonic();
+            match left.ok().flatten() {
+                Some(0) => return Ok(()),
+                Some(left) if left < least => (least, progress) = (left, now),
+                _ if now > progress + PATIENCE => {
+                    return Err(unreachable(&self.origin, std::io::ErrorKind::TimedOut.into()));
+                }
+                _ => {}
+            }
+            self.stays_open(interval).await?;
+        }
+    }
+
+    /// Waits for this time, in which a server that does not take the messages would close the connection.
     ///
     /// # Errors
     /// [`UpstreamError`] if the server closes or refuses the connection meanwhile.
     pub async fn stays_open(&mut self, time: Duration) -> Result<(), UpstreamError> {
-        let Self { carrier, origin, seams } = self;
+        let Self { carrier, origin, seams, .. } = self;
         let closed = async {
             let mut ignored = [0; 256];
             loop {

@@ -15,7 +15,7 @@ use protocol::seam::Clock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::connection::Connection;
-use super::dial::{Dial, hostile};
+use super::dial::{Dial, hostile, unreachable};
 use super::error::{Stage, UpstreamError, UpstreamViolation};
 use super::guard::{Guard, Guards};
 use super::outgoing::Outgoing;
@@ -133,14 +133,13 @@ impl Pool {
             }
             // It may have been given up in this very moment; then another one is asked the same.
             if let Ok(answer) = self.answered(to, &mut connection, request.clone(), limit).await? {
-                return Ok(self.begun(to, turn, connection, answer));
+                return self.begun(to, turn, connection, answer);
             }
         }
         let broken = |error| UpstreamError::Broken { host: to.origin.host().into(), source: Arc::new(error) };
-        let mut connection =
-            Connection::open(self.dial.connect(&to.origin).await?, self.guards).await.map_err(broken)?;
+        let mut connection = Box::pin(self.dial.open(&to.origin)).await?;
         let answer = self.answered(to, &mut connection, request, limit).await?.map_err(broken)?;
-        Ok(self.begun(to, turn, connection, answer))
+        self.begun(to, turn, connection, answer)
     }
 
     /// Sends a request with a streamed body. It can't be repeated, so it gets a new connection. The caller sets the timeouts.
@@ -153,11 +152,10 @@ impl Pool {
         let turn = self.turn(to, question.size).await?;
         let request = request(to, question)?.map(|_| body);
         let broken = |error| UpstreamError::Broken { host: to.origin.host().into(), source: Arc::new(error) };
-        let mut connection =
-            Connection::open(self.dial.connect(&to.origin).await?, self.guards).await.map_err(broken)?;
+        let mut connection = Box::pin(self.dial.open(&to.origin)).await?;
         self.requests.fetch_add(1, Ordering::Relaxed);
         let answer = connection.send(request).await.map_err(broken)?;
-        Ok(self.begun(to, turn, connection, answer))
+        self.begun(to, turn, connection, answer)
     }
 
     /// Waits for one of the connections. Few wait here: parties have taken turns before (`turns`).
@@ -209,13 +207,16 @@ impl Pool {
         turn: OwnedSemaphorePermit,
         connection: Connection,
         answer: http::Response<Incoming>,
-    ) -> Answer {
+    ) -> Result<Answer, UpstreamError> {
+        if let Some(proxy) = &connection.forwarder {
+            proxy.check_login(answer.status()).map_err(|error| unreachable(&to.origin, error))?;
+        }
         let (head, incoming) = answer.into_parts();
         let (origin, pool) = (to.origin.clone(), Arc::clone(self));
-        Answer {
+        Ok(Answer {
             head,
             body: Body { incoming, connection: Some(connection), origin, pool, _turn: turn, party_turn: None },
-        }
+        })
     }
 
     /// An idle connection there, the one used last.

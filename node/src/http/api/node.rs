@@ -7,7 +7,7 @@ use std::time::Duration;
 use protocol::record::RecordId;
 use protocol::{ProjectName, Reference, RepositoryName, Tag};
 use wire::history::{ChosenManifest, ChosenRecord, ConflictResolution, VersionReq};
-use wire::node::{AuditVerification, NodeStatus, SnapshotReport};
+use wire::node::{AuditVerification, NodeStatus, OutboundProxyStatus, SnapshotReport};
 
 use super::ask::Ask;
 use super::error;
@@ -24,7 +24,14 @@ use storage::meta::Choice;
 pub(super) async fn get_node_status(ask: &Ask<'_>) -> Result<Response, Error> {
     let (call, permit) = (ask.call, ask.administrator()?);
     let status = call.registry().status(permit).await?;
-    Ask::json(&NodeStatus { silent_proxy: call.app.silent_proxy(), ..status })
+    let proxy = call.app.parts.settings.config.proxy.outbound().unwrap_or_default();
+    let outbound_proxy = proxy.map(|proxy| OutboundProxyStatus {
+        https: proxy.https.map(|server| server.to_string()),
+        http: proxy.http.map(|server| server.to_string()),
+        direct: proxy.direct,
+        ignored: proxy.ignored,
+    });
+    Ask::json(&NodeStatus { silent_proxy: call.app.silent_proxy(), outbound_proxy, ..status })
 }
 
 pub(super) async fn collect_garbage(ask: &Ask<'_>) -> Result<Response, Error> {

@@ -4,8 +4,8 @@ use super::ask::Ask;
 use super::error;
 use super::governed::item_permit;
 use super::model::registry::{
-    FilterStyle, RegistryEndpoint, RegistryInfo, RegistryPing, RegistryProviderEndpointPattern, RegistryProviderInfo,
-    RegistryProviderInfos,
+    FilterStyle, RegistryEndpoint, RegistryInfo, RegistryPing, RegistryPingResp, RegistryProviderEndpointPattern,
+    RegistryProviderInfo, RegistryProviderInfos,
 };
 use crate::directory::{KINDS, PRESETS};
 use crate::http::Response;
@@ -25,8 +25,8 @@ pub(super) async fn ping(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: RegistryPing = ask.read().await?;
     let known = asked.id.map(|id| u32::try_from(id).map_err(|_| error::not_found("registry"))).transpose()?;
     let permit = ask.permit_system(ask.system()?.permission())?;
-    ask.call.registry().ping_upstream(permit, known, asked.into()).await?;
-    Ok(Ask::done())
+    let proxy = Box::pin(ask.call.registry().ping_upstream(permit, known, asked.into())).await?;
+    Ask::json(&RegistryPingResp { proxy })
 }
 
 /// What a rule that pulls from the registry can have. The id 0 is this registry, as the source of a push rule.

@@ -28,7 +28,7 @@ use super::model::people::{
 use super::model::project::{
     Project, ProjectDeletable, ProjectMember, ProjectMemberEntity, ProjectReq, ProjectSummary, RoleRequest,
 };
-use super::model::registry::{RegistryInfo, RegistryPing, RegistryProviderInfos};
+use super::model::registry::{RegistryInfo, RegistryPing, RegistryPingResp, RegistryProviderInfos};
 use super::model::settings::{Configurations, ConfigurationsResponse, InternalConfig};
 use super::model::system::{
     AuditLog, AuditLogEventType, AuditLogExt, ExecHistory, GeneralInfo, OverallHealthStatus, ScheduleReq, SearchResult,
@@ -286,7 +286,7 @@ const LISTED: &[Route] = routes! { |ask|
             .gives(of::<Permissions>).surveys();
     "pingRegistry" => registries::ping(ask).await,
         post("/registries/ping", "registry", system(R::Registry, Read), "Tests the connection to an upstream registry, saved or described in the body.")
-            .takes(of::<RegistryPing>, NO_PROJECT);
+            .takes(of::<RegistryPing>, NO_PROJECT).gives(of::<RegistryPingResp>);
     "getRegistryInfo" => registries::info(ask),
         get("/registries/{id}/info", "registry", system(R::Registry, Read), "The capabilities of an upstream registry.")
             .gives(of::<RegistryInfo>);

@@ -11,6 +11,7 @@ use rustls_pki_types::pem::PemObject;
 
 use super::stored::Subject;
 use ground::config;
+use ground::egress::OutboundProxy;
 use ground::world::outbound::{HttpClient, OutboundHttp, TrustedRoots};
 
 /// The largest file: room for a system's whole bundle of roots.
@@ -40,7 +41,11 @@ impl AcmeSettings {
     ///
     /// # Errors
     /// [`AcmeSettingsError`].
-    pub fn read(config: &config::AcmeConfig, fs: &dyn FileSystem) -> Result<Self, AcmeSettingsError> {
+    pub fn read(
+        config: &config::AcmeConfig,
+        proxy: Option<OutboundProxy>,
+        fs: &dyn FileSystem,
+    ) -> Result<Self, AcmeSettingsError> {
         let trust = config.roots.as_deref().map(|path| file(fs, "roots", path, roots)).transpose()?;
         let key = config.eab_key_file.as_deref().map(|path| file(fs, "eab_key_file", path, mac_key)).transpose()?;
         let mut names = config.dns_names().unwrap_or_default();
@@ -51,7 +56,7 @@ impl AcmeSettings {
             contact: config.email.as_ref().map(|email| format!("mailto:{email}")),
             binding: config.eab_id.clone().zip(key).map(|(id, key)| ExternalAccountKey::new(id, &key)),
             by_http: config.http_listen.is_some(),
-            client: Arc::new(HttpClient::new(trust.unwrap_or(TrustedRoots::System))),
+            client: Arc::new(HttpClient::new(trust.unwrap_or(TrustedRoots::System)).through(proxy).private_directly()),
         })
     }
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ground::egress::OutboundProxy;
+
 use super::*;
 
 const STEP: Duration = Duration::from_millis(100);
@@ -226,33 +228,57 @@ async fn who_would_wait_too_long_for_the_next_request_is_told_so() {
     assert!(pulled(&upstream, &latest()).await.is_ok());
 }
 
+fn through_proxy(terms: &mut UpstreamTerms, origin: &str, direct: &str) {
+    terms.origin = origin.parse().unwrap();
+    terms.through = OutboundProxy::new(Some("http://ann:secret@inside.test"), Some(direct), |_| None).unwrap();
+}
+
 #[tokio::test]
-async fn the_way_may_lead_through_a_proxy() {
-    let tunnel = |status: &'static str| {
-        // The proxy, and behind it the registry, on one connection.
-        move |asked: &Asked| match asked {
-            _ if asked.is("CONNECT registry.test:80 ") => vec![Act::Say(format!("HTTP/1.1 {status}\r\n\r\n").into())],
-            _ => index(MANIFEST),
-        }
-    };
-    let through = |terms: &mut UpstreamTerms| {
-        let login = Some(("ann".to_owned(), UpstreamSecret::new("secret")));
-        terms.through =
-            Some(OutboundProxy { origin: "http://inside.test".parse().unwrap(), login, except: Vec::new() });
-    };
-    let evil = Evil::new(tunnel("200 Connection established")).await;
-    assert!(pulled(&evil.with(Guards::default(), through), &latest()).await.is_ok());
-    assert_eq!(evil.dialled(), ["10.0.0.7"], "the proxy alone, wherever it stands");
-    assert_eq!(evil.asked()[0].header("proxy-authorization"), Some("Basic YW5uOnNlY3JldA=="));
-    let excepted = evil.with(Guards::default(), |terms| {
-        through(terms);
-        terms.through.as_mut().unwrap().except.push(".test".into());
-    });
-    assert!(pulled(&excepted, &latest()).await.is_ok());
-    assert_eq!(evil.dialled(), ["10.0.0.7", "93.184.215.14"]);
-    let closed = Evil::new(tunnel("403 Forbidden")).await;
-    let refused = pulled(&closed.with(Guards::default(), through), &latest()).await;
-    assert!(matches!(refused, Err(UpstreamError::Unreachable { .. })), "{refused:?}");
+async fn plain_requests_are_forwarded_by_the_proxy_unless_an_address_rule_applies() {
+    const PROXY: &str = "10.0.0.7";
+    // The origin, the exceptions, private networks allowed, private hosts direct; and the address dialled, if any.
+    for (origin, direct, is_allowed, private_is_direct, expected) in [
+        ("http://registry.test", "", false, false, Some((PROXY, true))),
+        ("http://unknown.test", "", false, true, Some((PROXY, true))),
+        ("http://registry.test", ".test", false, false, Some(("93.184.215.14", false))),
+        ("http://mixed.test", "", true, false, Some(("93.184.215.16", false))),
+        ("http://inside.test", "", false, false, None),
+        ("http://10.0.0.9", "", false, false, None),
+        ("http://10.0.0.9", "", true, false, Some((PROXY, true))),
+        ("http://10.0.0.9", "", true, true, Some(("10.0.0.9", false))),
+    ] {
+        let evil = Evil::new(|_| index(MANIFEST)).await;
+        let upstream = evil.with(Guards::default(), |terms| {
+            through_proxy(terms, origin, direct);
+            terms.private_is_direct = private_is_direct;
+            terms.open.extend(AddressBlock::PRIVATE.into_iter().filter(|_| is_allowed));
+        });
+        let outcome = pulled(&upstream, &latest()).await;
+        assert_eq!(evil.dialled(), Vec::from_iter(expected.map(|(address, _)| address)), "{origin}");
+        let Some((_, is_proxied)) = expected else {
+            assert!(matches!(outcome.unwrap_err().fault(), Some(UpstreamViolation::Address(_))), "{origin}");
+            continue;
+        };
+        assert!(outcome.is_ok(), "{origin}: {outcome:?}");
+        let asked = &evil.asked()[0];
+        assert_eq!(asked.is(&format!(" {origin}/v2/")), is_proxied, "{asked:?}");
+        assert_eq!(asked.header("proxy-authorization"), is_proxied.then_some("Basic YW5uOnNlY3JldA=="));
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_of_the_proxy_is_an_outage_that_names_it() {
+    for (origin, status, first_line, cause) in [
+        ("http://registry.test", 407, " http://registry.test/v2/", "refuses the login"),
+        ("https://registry.test", 407, "CONNECT registry.test:443 ", "refuses the login"),
+        ("https://registry.test", 403, "CONNECT registry.test:443 ", "did not open a tunnel"),
+    ] {
+        let evil = Evil::new(move |_| answer(status, &[], "")).await;
+        let upstream = evil.with(Guards::default(), |terms| through_proxy(terms, origin, ""));
+        let error = pulled(&upstream, &latest()).await.unwrap_err();
+        assert!(evil.asked()[0].is(first_line) && error.is_passing(), "{error:?}");
+        assert!(error.to_string().contains(&format!("the proxy http://inside.test:80 {cause}")), "{error}");
+    }
 }
 
 #[tokio::test]

@@ -85,9 +85,9 @@ impl DeliveryAttempt {
                  trusts, unless the webhook is insecure"
             ));
         }
-        Self::failed(
-            std::error::Error::source(error).map_or_else(|| error.to_string(), |why| format!("{error}: {why}")),
-        )
+        let said = error.to_string();
+        let cause = std::error::Error::source(error).map(ToString::to_string).filter(|why| !said.ends_with(why));
+        Self::failed(cause.map_or_else(|| said.clone(), |why| format!("{said}: {why}")))
     }
 }
 

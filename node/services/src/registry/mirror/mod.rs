@@ -49,7 +49,7 @@ use super::governed::UpstreamLogin;
 use crate::directory::{Directory, Freshness, ProxySettings, UpstreamEntry};
 use crate::fetch::Fetch;
 use crate::policy::rights::matches;
-use crate::proxy::{AddressBlock, RemoteName, UpstreamClient, UpstreamError, UpstreamSeams, UpstreamStatistics};
+use crate::proxy::{RemoteName, UpstreamClient, UpstreamError, UpstreamSeams, UpstreamStatistics};
 use ground::workers::places::Party;
 use ground::workers::{LostTask, TaskScope};
 use ground::world::Network;
@@ -415,8 +415,7 @@ impl Mirror {
             found = self.0.parts.network.resolve(host) => found.unwrap_or_default(),
             () = self.0.parts.clock.sleep(PATIENCE) => Vec::new(),
         };
-        let is_private = |address: &IpAddr| AddressBlock::PRIVATE.iter().any(|block| block.contains(*address));
-        !found.is_empty() && found.iter().all(is_private)
+        !found.is_empty() && found.into_iter().all(ground::egress::block::is_private)
     }
 
     /// By what this node logs in at an upstream has changed.

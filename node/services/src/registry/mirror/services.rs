@@ -1,6 +1,8 @@
 //! Clients for services beside the node, such as scanners. No state.
 
-use super::Mirror;
+use protocol::record::governed::Upstream;
+
+use super::{LocalUpstreamSettings, Mirror, clients};
 use crate::proxy::{
     AddressBlock, LogConnection, ReceiverUrl, RemoteOrigin, Trust, UpstreamClient, UpstreamError, UpstreamTerms,
     WebhookClient,
@@ -12,16 +14,7 @@ impl Mirror {
     ///
     /// # Errors
     /// [`UpstreamError::Terms`].
-    pub(in crate::registry) async fn service_client(
-        &self,
-        origin: RemoteOrigin,
-        insecure: bool,
-    ) -> Result<UpstreamClient, UpstreamError> {
-        self.service_client_trusting(origin, Trust { insecure, ..Trust::default() }).await
-    }
-
-    /// The same, with further trusted certificates.
-    pub(in crate::registry) async fn service_client_trusting(
+    pub(in crate::registry) fn service_client(
         &self,
         origin: RemoteOrigin,
         trust: Trust,
@@ -29,14 +22,16 @@ impl Mirror {
         let mut terms = UpstreamTerms::new(origin);
         terms.open.extend(AddressBlock::PRIVATE);
         terms.trust = trust;
-        if let Some(proxy) = &self.0.parts.own.through {
-            let is_private = match terms.origin.host().parse() {
-                Ok(address) => AddressBlock::PRIVATE.iter().any(|block| block.contains(address)),
-                Err(_) => self.is_private_name(terms.origin.host()).await,
-            };
-            terms.through = (!is_private).then(|| proxy.clone());
-        }
+        (terms.through, terms.private_is_direct) = (self.0.parts.own.through.clone(), true);
         UpstreamClient::new(terms, self.0.seams())
+    }
+
+    /// The URL of the HTTP proxy through which this node reaches an upstream.
+    pub(in crate::registry) async fn proxy_for(&self, upstream: &Upstream) -> Option<String> {
+        let parts = &self.0.parts;
+        let own = LocalUpstreamSettings { credentials: None, ..parts.own.clone() };
+        let terms = clients::terms(upstream, None, &own, None, &*parts.fs).ok()?;
+        terms.proxy_for(&terms.origin, &*parts.network, &*parts.clock).await.map(ToString::to_string)
     }
 
     /// The client of a webhook, for the allowed private networks and the webhook's rule about certificates.
@@ -46,6 +41,11 @@ impl Mirror {
         terms: (Vec<AddressBlock>, bool),
     ) -> Result<WebhookClient, UpstreamError> {
         Box::pin(WebhookClient::open(url, terms, self.0.parts.own.through.clone(), self.0.seams())).await
+    }
+
+    /// Whether the rule on private addresses would refuse every delivery to this URL.
+    pub(in crate::registry) async fn is_receiver_closed(&self, url: &ReceiverUrl, allowed: &[AddressBlock]) -> bool {
+        Box::pin(url.is_closed(allowed, &self.0.seams())).await
     }
 
     /// A connection to a syslog server, never through the outbound proxy.

@@ -21,11 +21,14 @@ pub struct AddressBlock {
 pub struct BlockError;
 
 impl AddressBlock {
-    /// The networks people have at home and at work, and this machine itself. What is link-local is not among them.
-    pub const PRIVATE: [Self; 6] = [
+    /// The networks of homes and companies, and this machine itself. They include the shared address space and the
+    /// benchmarking range, which VPNs and carriers use. Link-local addresses are not among them.
+    pub const PRIVATE: [Self; 8] = [
         v4([10, 0, 0, 0], 8),
         v4([172, 16, 0, 0], 12),
         v4([192, 168, 0, 0], 16),
+        v4([100, 64, 0, 0], 10),
+        v4([198, 18, 0, 0], 15),
         v4([127, 0, 0, 0], 8),
         v6([0xfc00, 0, 0, 0, 0, 0, 0, 0], 7),
         v6([0, 0, 0, 0, 0, 0, 0, 1], 128),
@@ -45,11 +48,6 @@ impl AddressBlock {
             }
             (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => false,
         }
-    }
-
-    /// All addresses of this one's kind.
-    pub(super) const fn all(like: IpAddr) -> Self {
-        Self { address: like, bits: 0 }
     }
 
     const fn is_one(&self) -> bool {
@@ -120,8 +118,15 @@ fn is_public(address: IpAddr) -> bool {
     }
 }
 
-/// Whether this address may be connected to, when `open` are the blocks that are beside the public ones.
-pub(super) fn is_open(address: IpAddr, open: &[AddressBlock]) -> bool {
+/// True for an address in [`AddressBlock::PRIVATE`], except a cloud's metadata address.
+#[must_use]
+pub fn is_private(address: IpAddr) -> bool {
+    !is_open(address, &[]) && is_open(address, &AddressBlock::PRIVATE)
+}
+
+/// True if the address is public or in one of the `open` blocks. A metadata address must be listed singly.
+#[must_use]
+pub fn is_open(address: IpAddr, open: &[AddressBlock]) -> bool {
     let mut address = address.to_canonical();
     if let IpAddr::V6(hides) = address
         && NAT64.contains(address)
@@ -211,10 +216,16 @@ mod tests {
             let itself = metadata.trim_start_matches("::ffff:");
             assert!(open(metadata, &[itself]), "{metadata}");
         }
-        let private = AddressBlock::PRIVATE;
-        assert!(
-            is_open("192.168.7.7".parse().unwrap(), &private) && !is_open("169.254.7.7".parse().unwrap(), &private)
-        );
+    }
+
+    #[test]
+    fn private_networks_include_those_of_vpns_and_no_metadata_address() {
+        for private in ["192.168.7.7", "100.64.0.1", "100.127.255.254", "198.18.0.1", "198.19.255.254", "fd12::1"] {
+            assert!(is_private(private.parse().unwrap()), "{private}");
+        }
+        for other in ["1.1.1.1", "169.254.7.7", "100.100.100.200", "fd00:ec2::254", "198.51.100.1"] {
+            assert!(!is_private(other.parse().unwrap()), "{other}");
+        }
     }
 
     #[test]

@@ -1,0 +1,64 @@
+//! Tunnels to other sites through the HTTP proxy. State: the last failure, for the log and for a join that fails.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use ground::cost::Mutex;
+use ground::egress::{EgressTarget, OutboundProxy};
+use mesh::endpoint::{Endpoint, OpeningTunnel, TuneSocket, TunnelDialer, TunnelStream};
+use protocol::seam::Clock;
+use tokio::net::TcpStream;
+
+use crate::config::Config;
+
+/// The shortest time between two warnings.
+const WARN_EVERY: Duration = Duration::from_secs(600);
+
+pub(super) struct ProxyTunnels {
+    proxy: OutboundProxy,
+    clock: Arc<dyn Clock>,
+    /// The last failure, and the earliest time of the next warning.
+    failure: Mutex<(Option<String>, Duration)>,
+}
+
+impl ProxyTunnels {
+    /// Has the endpoint use the configured proxy, if there is one.
+    pub(super) fn install(endpoint: &Endpoint, config: &Config, clock: &Arc<dyn Clock>) -> Option<Arc<Self>> {
+        let proxy = config.proxy.outbound().ok()??;
+        let tunnels = Arc::new(Self { proxy, clock: Arc::clone(clock), failure: Mutex::default() });
+        endpoint.use_tunnels(Arc::<Self>::clone(&tunnels));
+        Some(tunnels)
+    }
+
+    pub(super) fn last_failure(&self) -> Option<String> {
+        self.failure.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
+    }
+
+    fn note(&self, error: &std::io::Error) {
+        let now = self.clock.monotonic();
+        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        failure.0 = Some(error.to_string());
+        if now >= failure.1 {
+            failure.1 = now + WARN_EVERY;
+            tracing::warn!(%error, "an address of another site was not reached through the proxy");
+        }
+    }
+}
+
+impl TunnelDialer for ProxyTunnels {
+    fn open(&self, to: SocketAddr, tune: TuneSocket) -> Option<OpeningTunnel<'_>> {
+        let host = to.ip().to_canonical().to_string();
+        let server = self.proxy.server_for(EgressTarget { secure: true, host: &host, port: to.port() })?;
+        Some(Box::pin(async move {
+            let opening = async {
+                let at = server.address();
+                let socket = TcpStream::connect((at.host, at.port)).await.map_err(|why| server.unreachable(why))?;
+                tune(&socket)?;
+                server.enter(socket, EgressTarget { secure: true, host: &host, port: to.port() }).await
+            };
+            let stream = opening.await.inspect_err(|error| self.note(error))?;
+            Ok(Box::new(stream) as Box<dyn TunnelStream>)
+        }))
+    }
+}
