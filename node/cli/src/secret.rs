@@ -1,11 +1,11 @@
 //! Passwords as people give them: from a file, from stdin, from the environment or from a question without echo.
 //!
-//! Never from a flag, which others on the machine can see.
+//! Never from a flag, which others on the machine can see. A secret is taken whole or refused, never cut.
 
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::path::Path;
 
-use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use rustix::termios::{LocalModes, OptionalActions, QueueSelector, tcflush, tcgetattr, tcsetattr};
 
 use super::Global;
 use super::connection::{password, unreadable};
@@ -13,7 +13,11 @@ use super::failure::{Code, Failure};
 use super::login::Secret;
 use ground::config::text;
 
-const MAX_PASSWORD: u64 = 4096;
+/// The most bytes of a secret in a file or a pipe. Keys and tokens of cloud registries have a few thousand.
+const MAX_SECRET: u64 = 64 * 1024;
+
+/// The length at which a terminal cuts a line.
+const TERMINAL_LINE: u64 = 4095;
 
 /// The password to log in with.
 ///
@@ -21,7 +25,7 @@ const MAX_PASSWORD: u64 = 4096;
 /// [`Failure`]: there is none.
 pub(super) fn for_login(global: &Global, stdin: bool, question: &str) -> Result<Secret, Failure> {
     if stdin {
-        return first_line(io::stdin().lock());
+        return from_stdin();
     }
     if global.password_file.is_some() || std::env::var_os("PORTOLAN_PASSWORD").is_some() {
         return password(global).map(Secret::from);
@@ -35,7 +39,7 @@ pub(super) fn for_login(global: &Global, stdin: bool, question: &str) -> Result<
 /// [`Failure`]: there is none, or the two differ.
 pub(super) fn new(stdin: bool, whose: &str) -> Result<Secret, Failure> {
     if stdin {
-        return settable(first_line(io::stdin().lock())?);
+        return settable(from_stdin()?);
     }
     let first = settable(ask(&format!("New password of {whose}: "))?)?;
     if first == ask("Repeat the password: ")? {
@@ -54,44 +58,68 @@ fn settable(password: Secret) -> Result<Secret, Failure> {
     Err(Failure::new(Code::Usage, "the password begins or ends with a space, which docker login leaves out"))
 }
 
-/// The password in a file.
+/// The password in a file, which must be one line.
 ///
 /// # Errors
-/// [`Code::Unreadable`].
+/// [`Code::Unreadable`], [`Code::Usage`].
 pub(super) fn from_file(path: &Path) -> Result<Secret, Failure> {
-    let text = text::read(path, MAX_PASSWORD).map_err(|error| unreadable(path, &error))?;
-    first_line(text.as_bytes())
+    one_line(whole(path, text::read(path, MAX_SECRET))?)
 }
 
-/// The password of somebody at another registry: from a file, from stdin when that is called `-`, else by asking.
+/// The password on stdin, which must be one line.
+///
+/// # Errors
+/// [`Code::Unreadable`], [`Code::Usage`].
+pub(super) fn from_stdin() -> Result<Secret, Failure> {
+    one_line(all_of_stdin()?)
+}
+
+/// A secret for another system, which may have many lines, as Google's key files do: from a file, from stdin when that is
+/// called `-`, else by asking.
 ///
 /// # Errors
 /// [`Failure`]: there is none.
 pub(super) fn given(file: Option<&Path>, whose: &str) -> Result<Secret, Failure> {
     match file {
-        Some(path) if path.as_os_str() == "-" => first_line(io::stdin().lock()),
-        Some(path) => from_file(path),
+        Some(path) if path.as_os_str() == "-" => all_of_stdin(),
+        Some(path) => whole(path, text::read(path, MAX_SECRET)),
         None => ask(&format!("Password of {whose}: ")),
     }
 }
 
-/// The first line, without its end.
-pub(super) fn first_line(from: impl Read) -> Result<Secret, Failure> {
-    let mut line = Vec::new();
-    let mut from = io::BufReader::new(from.take(MAX_PASSWORD));
-    // No more than a line: whoever writes it may go on to wait for an answer.
-    let mut read = from.read_until(b'\n', &mut line);
-    if line.starts_with(b"\xff\xfe") || line.starts_with(b"\xfe\xff") {
-        // In UTF-16 that was half of the end of the line.
-        read = read.and_then(|_| from.read_to_end(&mut line));
+fn all_of_stdin() -> Result<Secret, Failure> {
+    let stdin = io::stdin();
+    if stdin.is_terminal() { typed() } else { whole(Path::new("stdin"), text::read_from(stdin.lock(), MAX_SECRET)) }
+}
+
+/// The text without the line breaks at its end.
+fn whole(source: &Path, read: io::Result<String>) -> Result<Secret, Failure> {
+    let text = read.map_err(|error| unreadable(source, &error))?;
+    match text.trim_end_matches(['\r', '\n']) {
+        "" => Err(Failure::new(Code::Usage, "the password is empty")),
+        text => Ok(Secret::from(text.to_owned())),
     }
-    let text = read.and_then(|_| text::decode(&line)).map_err(|error| unreadable(Path::new("stdin"), &error))?;
-    let line = text.lines().next().unwrap_or_default();
-    let line = line.trim_end_matches(['\r', '\n']);
-    if line.is_empty() {
-        return Err(Failure::new(Code::Usage, "the password is empty"));
+}
+
+fn one_line(secret: Secret) -> Result<Secret, Failure> {
+    if secret.reveal().contains('\n') {
+        return Err(Failure::new(Code::Usage, "the password has more than one line").next("give only its line"));
     }
-    Ok(Secret::from(line.to_owned()))
+    Ok(secret)
+}
+
+/// One line from the terminal. A paste that is longer, or has more lines, is refused.
+fn typed() -> Result<Secret, Failure> {
+    let (stdin, mut line) = (io::stdin(), Vec::new());
+    let read = stdin.lock().take(TERMINAL_LINE).read_until(b'\n', &mut line);
+    let is_cut = line.len() as u64 == TERMINAL_LINE && !line.ends_with(b"\n");
+    if is_cut || rustix::io::ioctl_fionread(&stdin).is_ok_and(|waiting| waiting > 1) {
+        // The rest must not reach the shell.
+        let _ = tcflush(&stdin, QueueSelector::IFlush);
+        let cause = "the secret is too long for a terminal, or has more than one line";
+        return Err(Failure::new(Code::Usage, cause).next("give it in a file or through a pipe"));
+    }
+    whole(Path::new("terminal"), read.and_then(|_| text::decode(&line)))
 }
 
 /// Asks whoever sits there, without showing what is typed.
@@ -113,7 +141,7 @@ pub(super) fn ask(question: &str) -> Result<Secret, Failure> {
     tcsetattr(&stdin, OptionalActions::Flush, &silent).map_err(|error| broken(error.into()))?;
     let mut err = io::stderr();
     let _ = err.write_all(question.as_bytes()).and_then(|()| err.flush());
-    let line = first_line(stdin.lock());
+    let line = typed();
     tcsetattr(&stdin, OptionalActions::Flush, &before).map_err(|error| broken(error.into()))?;
     line
 }
@@ -123,13 +151,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_is_one_line() {
-        assert_eq!(first_line("s3cret\r\nmore".as_bytes()).unwrap().reveal(), "s3cret");
-        assert_eq!(first_line("with space ".as_bytes()).unwrap().reveal(), "with space ");
-        assert_eq!(first_line("\n".as_bytes()).unwrap_err().code, Code::Usage);
-        assert_eq!(first_line("\u{feff}s3cret\r\n".as_bytes()).unwrap().reveal(), "s3cret");
+    fn a_secret_is_taken_whole_or_refused() {
+        let read = |bytes: &[u8]| whole(Path::new("file"), text::read_from(bytes, MAX_SECRET));
         let wide: Vec<u8> = "\u{feff}s3cret\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        assert_eq!(first_line(wide.as_slice()).unwrap().reveal(), "s3cret");
+        let (long, endless) = ("t".repeat(5000), "t".repeat(70_000));
+        for (bytes, secret, is_one_line) in [
+            (&b"with space "[..], Some("with space "), true),
+            ("\u{feff}s3cret\r\n\n".as_bytes(), Some("s3cret"), true),
+            (&wide[..], Some("s3cret"), true),
+            (long.as_bytes(), Some(long.as_str()), true),
+            (&b"{\r\n  \"key\": 1\r\n}\r\n"[..], Some("{\n  \"key\": 1\n}"), false),
+            (endless.as_bytes(), None, false),
+            (&b"\n"[..], None, false),
+        ] {
+            assert_eq!(read(bytes).ok().as_ref().map(Secret::reveal), secret);
+            assert_eq!(read(bytes).and_then(one_line).is_ok(), is_one_line, "{secret:?}");
+        }
     }
 
     #[test]

@@ -1,10 +1,14 @@
-//! Replication rules against real registries: Debian's `docker-registry` with a token service, and another Portolan.
+//! Replication rules against real registries: Debian's `docker-registry` with a token service, and another Portolan; and against
+//! imitations of hosted ones.
 
 mod distribution;
 mod events;
+mod hosted;
+mod imitation;
 mod line;
 mod rules;
 mod transfers;
+mod vendors;
 
 use serde_json::{Value, json};
 use tests::image::digest_of;

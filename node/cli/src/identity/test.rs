@@ -50,7 +50,7 @@ impl IdentityTestArgs {
         let name = Some(self.name.clone());
         let (source, username) = if is_source { (name, self.person.clone()) } else { (None, name) };
         let password = match (&username, self.password_stdin, self.ask_password) {
-            (Some(_), true, _) => Some(secret::first_line(std::io::stdin().lock())?),
+            (Some(_), true, _) => Some(secret::from_stdin()?),
             (Some(name), false, true) => Some(secret::ask(&format!("Password of {}: ", line(name)))?),
             (_, false, false) => None,
             (None, ..) => {

@@ -4,7 +4,7 @@
 //! Here alone it is decided where a login may go. Whoever wants it says for which place; it is given for the registry it was
 //! meant for (scheme, host, port) and for hosts that give out tokens for that one, whatever file or store it came from.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +14,8 @@ use protocol::seam::{Access, Clock, FileSystem};
 use serde::Deserialize;
 use tokio::sync::Mutex;
 
+use super::UpstreamSeams;
+use super::ecr::{AwsSigner, Ecr};
 use super::error::UpstreamError;
 use super::guard::{Guard, Guards};
 use super::helper;
@@ -44,7 +46,17 @@ pub(super) struct Keyring {
     fs: Arc<dyn FileSystem>,
     clock: Arc<dyn Clock>,
     scope: TaskScope,
-    last: Mutex<Option<(Duration, Option<Login>)>>,
+    last: Mutex<Option<(Duration, Option<Account>)>>,
+    ecr: Option<Ecr>,
+}
+
+/// The configured identity at an upstream.
+#[derive(Clone)]
+enum Account {
+    /// A login that the registry takes as it is.
+    Plain(Login),
+    /// An identity that ECR's API exchanges for a login.
+    Aws(AwsSigner),
 }
 
 /// A login as it was found, and whether what it was found in says that it is for this registry.
@@ -62,16 +74,12 @@ enum Named {
 }
 
 impl Keyring {
-    pub(super) fn new(
-        terms: &UpstreamTerms,
-        guards: Guards,
-        fs: Arc<dyn FileSystem>,
-        clock: Arc<dyn Clock>,
-        scope: TaskScope,
-    ) -> Self {
+    pub(super) fn new(terms: &UpstreamTerms, guards: Guards, seams: &UpstreamSeams) -> Self {
         let UpstreamTerms { credentials, origin, given_for, realms, .. } = terms.clone();
+        let UpstreamSeams { fs, clock, scope, .. } = seams.clone();
         let realms = realms.iter().map(|realm| realm.to_ascii_lowercase()).collect();
-        Self { source: credentials, origin, given_for, realms, guards, fs, clock, scope, last: Mutex::default() }
+        let ecr = Ecr::of(terms, seams);
+        Self { source: credentials, origin, given_for, realms, guards, fs, clock, scope, last: Mutex::default(), ecr }
     }
 
     /// Whether a place may hear who this node is: the registry, its host at another port, a host that was allowed to give out
@@ -96,30 +104,62 @@ impl Keyring {
         if !self.is_for(place) {
             return Ok(None);
         }
+        match (self.account(refused).await?, &self.ecr) {
+            (Some(Account::Plain(login)), _) => Ok(Some(login)),
+            // ECR has no token service, so no realm gets its password.
+            (Some(Account::Aws(signer)), Some(ecr)) if *place == self.origin => {
+                ecr.login(signer, refused).await.map(Some)
+            }
+            (Some(Account::Aws(_)) | None, _) => Ok(None),
+        }
+    }
+
+    /// ECR's API and the identity that may call it; `None` for other registries and logins.
+    pub(super) async fn ecr(&self) -> Result<Option<(&Ecr, AwsSigner)>, UpstreamError> {
+        let Some(ecr) = &self.ecr else { return Ok(None) };
+        let Some(Account::Aws(signer)) = self.account(false).await? else { return Ok(None) };
+        Ok(Some((ecr, signer)))
+    }
+
+    fn account_of(&self, login: Login) -> Account {
+        AwsSigner::of(&login).filter(|_| self.ecr.is_some()).map_or(Account::Plain(login), Account::Aws)
+    }
+
+    async fn account(&self, refused: bool) -> Result<Option<Account>, UpstreamError> {
         let (usual, after_refusal) = match &self.source {
             UpstreamCredentials::Anonymous => return Ok(None),
-            UpstreamCredentials::Fixed(login) => return Ok(Some(login.clone())),
-            UpstreamCredentials::File(_) => (FILE_TIME, Duration::ZERO),
+            UpstreamCredentials::Fixed(login) => return Ok(Some(self.account_of(login.clone()))),
+            UpstreamCredentials::File(_) | UpstreamCredentials::AwsRole(_) => (FILE_TIME, Duration::ZERO),
             UpstreamCredentials::Helper(_) => (HELPER_TIME, REFUSED_TIME),
         };
         let time = if refused { after_refusal } else { usual };
         // Held while it is read: who comes meanwhile gets the same.
         let mut last = self.last.lock().await;
         let now = self.clock.monotonic();
-        if let Some((at, login)) = &*last
+        if let Some((at, account)) = &*last
             && now.saturating_sub(*at) < time
         {
-            return Ok(login.clone());
+            return Ok(account.clone());
         }
+        let meant = |found: Found| found.map(|found| self.meant(found).map(|it| self.account_of(it))).transpose();
         let read = match &self.source {
-            UpstreamCredentials::File(path) => self.file(path.clone()).await,
-            UpstreamCredentials::Helper(program) => self.helper(program).await,
+            UpstreamCredentials::File(path) => self.file(path, |text| parse(text, &self.origin)).await.and_then(meant),
+            UpstreamCredentials::Helper(program) => self.helper(program).await.and_then(meant),
+            UpstreamCredentials::AwsRole(path) => self.file(path, |text| self.role(text)).await.map(Some),
             UpstreamCredentials::Anonymous | UpstreamCredentials::Fixed(_) => Ok(None),
         };
-        let read = read.and_then(|found| found.map(|found| self.meant(found)).transpose());
-        let login = read.map_err(|cause| UpstreamError::Credentials { host: self.origin.host().into(), cause })?;
-        *last = Some((now, login.clone()));
-        Ok(login)
+        let account = read.map_err(|cause| UpstreamError::Credentials { host: self.origin.host().into(), cause })?;
+        *last = Some((now, account.clone()));
+        Ok(account)
+    }
+
+    /// The machine's role, if the operator's file has the address of this very registry.
+    fn role(&self, text: &str) -> Result<Account, &'static str> {
+        if self.ecr.is_none() {
+            return Err("the machine's role is only for registries of Amazon ECR");
+        }
+        let is_named = text.trim().parse::<RemoteOrigin>().is_ok_and(|named| named == self.origin);
+        if is_named { Ok(Account::Aws(AwsSigner::Role)) } else { Err("it must hold the URL of this registry") }
     }
 
     /// A login that was found, unless it is another registry's.
@@ -136,11 +176,11 @@ impl Keyring {
         ))
     }
 
-    async fn file(&self, path: PathBuf) -> Result<Found, String> {
-        let (fs, shown) = (Arc::clone(&self.fs), path.display().to_string());
+    async fn file<T>(&self, path: &Path, parse: impl FnOnce(&str) -> Result<T, &'static str>) -> Result<T, String> {
+        let (fs, shown, path) = (Arc::clone(&self.fs), path.display().to_string(), path.to_owned());
         let text = self.scope.run_blocking("credentials of an upstream", move || read_credentials(&*fs, &path)).await;
         let text = text.map_err(|lost| lost.to_string())?.map_err(|error| format!("{shown}: {error}"))?;
-        parse(&text, &self.origin).map_err(|cause| format!("{shown}: {cause}"))
+        parse(&text).map_err(|cause| format!("{shown}: {cause}"))
     }
 
     async fn helper(&self, program: &Path) -> Result<Found, String> {
@@ -195,6 +235,8 @@ pub(crate) fn read_credentials(fs: &dyn FileSystem, path: &Path) -> std::io::Res
 struct DockerConfig {
     #[serde(default)]
     auths: std::collections::BTreeMap<String, Entry>,
+    /// Present if the file is the key of a Google service account instead.
+    private_key: Option<UpstreamSecret>,
 }
 
 #[derive(Deserialize)]
@@ -211,7 +253,7 @@ impl<'de> Deserialize<'de> for UpstreamSecret {
     }
 }
 
-/// The login for `origin` in a file of either form; `None` when it has none for it.
+/// The login for `origin` in a file of any form; `None` when it has none for it.
 fn parse(text: &str, origin: &RemoteOrigin) -> Result<Found, &'static str> {
     let text = text.trim();
     if !text.starts_with('{') {
@@ -231,6 +273,9 @@ fn parse(text: &str, origin: &RemoteOrigin) -> Result<Found, &'static str> {
         return Ok(Some((login(name.to_owned(), secret.to_owned()), named)));
     }
     let config: DockerConfig = serde_json::from_str(text).map_err(|_| "it is not a Docker config.json")?;
+    if config.private_key.is_some() {
+        return Ok(Some((login("_json_key".into(), text.to_owned()), Named::No)));
+    }
     let Some((key, entry)) = config.auths.into_iter().find(|(key, _)| is_for(key, origin)) else { return Ok(None) };
     let named = if key.starts_with("http://") { Named::Whole } else { Named::Host };
     if let Some(token) = entry.identitytoken.filter(|token| !token.reveal().is_empty()) {
@@ -282,6 +327,10 @@ mod tests {
         assert_eq!(at("a.test", config), Ok(None), "another port is another registry");
         assert_eq!(at("b.test", config), Ok(Some((Login::Identity(UpstreamSecret::new("t")), Named::Host))));
         assert_eq!(at("c.test", config), Ok(None), "a credential store has it");
+        let google = "{\n  \"private_key\": \"k\",\n  \"token_uri\": \"https://a.test\"\n}";
+        for file in [format!("{google}\n"), format!("_json_key:{google}\n")] {
+            assert_eq!(at("a.test", &file), Ok(password("_json_key", google, Named::No)));
+        }
         assert!(at("c.test", "{").is_err() && at("c.test", "").is_err());
         let shown = format!("{:?}", password("ann", "hidden", Named::No));
         assert_eq!(shown, r#"Some((Password { name: "ann", secret: [secret] }, No))"#);

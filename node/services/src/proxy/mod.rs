@@ -7,12 +7,14 @@
 //! The tests in `hostile` show how an upstream can misbehave, and the defences.
 
 mod ask;
+mod aws_role;
 mod blobs;
-mod block;
 mod catalog;
 mod challenge;
 mod connection;
 mod dial;
+mod docker_hub;
+mod ecr;
 mod error;
 mod exchange;
 mod guard;
@@ -41,6 +43,7 @@ mod terms;
 mod tls;
 mod tokens;
 mod turns;
+mod vendor_api;
 mod within;
 mod writing;
 
@@ -55,6 +58,7 @@ use protocol::seam::{Clock, Entropy, FileSystem};
 pub use blobs::UpstreamBlobStream;
 pub use block::{AddressBlock, BlockError};
 pub use catalog::Catalog;
+pub use ecr::check_ecr_upstream;
 pub use error::{Stage, UpstreamError, UpstreamViolation};
 pub use health::Allowance;
 pub(crate) use keyring::read_credentials;
@@ -68,13 +72,13 @@ pub use push::{REPLICATED_FROM, RemoteChange, RemoteUpload, UploadSource};
 pub use source_time::SourceTime;
 pub use tags::Page;
 pub use terms::{
-    ClientCertificate, Limits, Login, OutboundProxy, Trust, UpstreamCredentials, UpstreamSecret, UpstreamTerms,
-    UpstreamTimeouts,
+    ClientCertificate, Limits, Login, Trust, UpstreamCredentials, UpstreamSecret, UpstreamTerms, UpstreamTimeouts,
 };
 pub(crate) use tls::bare_tls;
 pub use writing::UpstreamWriteError;
 
 use dial::Dial;
+use ground::egress::block;
 use ground::workers::TaskScope;
 use ground::workers::places::Party;
 use ground::world::Network;
@@ -151,8 +155,8 @@ impl UpstreamClient {
     fn guarded(terms: UpstreamTerms, seams: UpstreamSeams, guards: Guards) -> Result<Self, UpstreamError> {
         let (clock, scope) = (Arc::clone(&seams.clock), seams.scope.clone());
         let dial = Dial::new(&terms, Arc::clone(&seams.network), Arc::clone(&clock), guards)?;
-        let pool = Pool::new(dial, Arc::clone(&clock), (&terms.limits, terms.patience), guards, scope.clone());
-        let keyring = Keyring::new(&terms, guards, Arc::clone(&seams.fs), Arc::clone(&clock), scope);
+        let pool = Pool::new(dial, Arc::clone(&clock), (&terms.limits, terms.patience), guards, scope);
+        let keyring = Keyring::new(&terms, guards, &seams);
         let inner = Inner {
             turns: turns::Turns::new(&terms.limits),
             tokens: Tokens::new(terms.origin.clone(), keyring, clock, guards),

@@ -29,7 +29,7 @@ pub enum RegistryVendor {
     Microsoft,
     /// Amazon's public gallery, public.ecr.aws.
     EcrPublic,
-    /// Amazon ECR, `ACCOUNT.dkr.ecr.REGION.amazonaws.com`: credentials by `docker-credential-ecr-login`.
+    /// Amazon ECR, `ACCOUNT.dkr.ecr.REGION.amazonaws.com`: an access key, the machine's role or a credential helper logs in.
     Ecr,
     /// Azure Container Registry, `NAME.azurecr.io`.
     Acr,

@@ -87,7 +87,8 @@ impl UpstreamClient {
         Ok(status.is_success() || status.is_redirection())
     }
 
-    /// Begins an upload, or mounts the blob from another repository. `None`: it was mounted.
+    /// Begins an upload, or mounts the blob from another repository. `None`: it was mounted. At ECR a missing repository
+    /// is created; not before it refuses, so that its templates for new repositories apply.
     ///
     /// # Errors
     /// [`UpstreamWriteError`].
@@ -103,7 +104,15 @@ impl UpstreamClient {
             encode(&mut path, &self.0.remote(from));
             wanted = format!("{scope} {}", self.scope(from, "pull"));
         }
-        let (answer, at) = self.write(&wanted, self.below(repository, &path), &empty(Method::POST)).await?;
+        let (place, question) = (self.below(repository, &path), empty(Method::POST));
+        let (mut answer, mut at) = self.write(&wanted, place.clone(), &question).await?;
+        if answer.status() == 404
+            && let Some((ecr, signer)) = self.0.tokens.keyring.ecr().await?
+        {
+            answer.leave().await;
+            Box::pin(ecr.create_repository(&signer, repository)).await?;
+            (answer, at) = self.write(&wanted, place, &question).await?;
+        }
         let upload = match answer.status().as_u16() {
             201 if mount.is_some() => None,
             202 => {
@@ -271,7 +280,15 @@ impl UpstreamClient {
         changed(answer).await
     }
 
-    /// Deletes a manifest, or a tag where the upstream can do that. One that is not there counts as deleted.
+    /// Whether tags are deleted by the vendor's own API.
+    ///
+    /// # Errors
+    /// [`UpstreamError`] if the login can't be read.
+    pub async fn deletes_by_vendor_api(&self) -> Result<bool, UpstreamError> {
+        Ok(self.is_docker_hub() || self.0.tokens.keyring.ecr().await?.is_some())
+    }
+
+    /// Deletes a manifest, or a tag where the upstream can do that: by the vendor's API if there is one.
     ///
     /// # Errors
     /// [`UpstreamWriteError`].
@@ -280,14 +297,18 @@ impl UpstreamClient {
         (repository, reference): (&RemoteName, &Reference),
         origin: &str,
     ) -> Result<RemoteChange, UpstreamWriteError> {
+        if let Some((ecr, signer)) = self.0.tokens.keyring.ecr().await? {
+            return Box::pin(ecr.delete_image(&signer, (repository, reference))).await.map(|()| RemoteChange::Done);
+        }
+        if let Reference::Tag(tag) = reference
+            && self.is_docker_hub()
+        {
+            return Box::pin(self.delete_hub_tag(repository, tag)).await.map(|()| RemoteChange::Done);
+        }
         let mut question = bare(Method::DELETE);
         question.headers.extend(header(origin).map(|origin| (REPLICATED_FROM, origin)));
         let place = self.below(repository, &format!("manifests/{reference}"));
         let (answer, _) = self.write(&self.scope(repository, "pull,delete"), place, &question).await?;
-        if answer.status() == 404 {
-            answer.leave().await;
-            return Ok(RemoteChange::Done);
-        }
         changed(answer).await
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
 use protocol::manifest::{MAX_BYTES, MAX_DESCRIPTORS};
-use protocol::media_type::OCI_INDEX;
+use protocol::media_type::{OCI_EMPTY, OCI_INDEX};
 use protocol::{Descriptor, Digest, Manifest, MediaType, Reference};
 use serde::de::IgnoredAny;
 
@@ -22,6 +22,9 @@ use super::tags::Trail;
 
 /// Most bytes of all pages together. Anybody who pushes to the upstream decides their size.
 const MAX_LIST: usize = 4 * MAX_BYTES;
+
+/// The most referrers of one subject whose manifests are read for their type.
+const MAX_RETYPED: usize = 16;
 
 /// What a list of referrers is said to be.
 const LISTS: [&str; 2] = [OCI_INDEX, "application/json"];
@@ -48,7 +51,7 @@ impl UpstreamClient {
         let listed = match self.by_api(repository, digest, artifact_type).await {
             Ok(Some(listed)) => listed,
             // Some refuse a path that they don't know.
-            Ok(None) | Err(UpstreamError::Denied { .. }) => self.by_tag(repository, digest).await?,
+            Ok(None) | Err(UpstreamError::Denied { .. }) => Box::pin(self.by_tag(repository, digest)).await?,
             Err(error) => return Err(error),
         };
         // Whether an upstream filters is its own business.
@@ -116,14 +119,40 @@ impl UpstreamClient {
         let tag = format!("{}-{hash}", digest.algorithm());
         let tag =
             tag.parse().map(Reference::Tag).map_err(|_| hostile(origin, UpstreamViolation::Unreadable("digest")))?;
-        let ManifestAnswer::Here(index) = self.manifest(repository, &tag, None).await? else { return Ok(Vec::new()) };
+        let found = match Box::pin(self.parsed(repository, &tag)).await {
+            // Artifactory can answer so for a missing tag. A login that is refused can't read the subject either.
+            Err(denied @ UpstreamError::Denied { status: 403, .. }) => {
+                Box::pin(self.head(repository, &Reference::Digest(*digest))).await?.ok_or(denied)?;
+                None
+            }
+            found => found?,
+        };
         // Some registries take the tag for another way to write the digest.
-        if index.digest == *digest {
-            return Ok(Vec::new());
+        let Some((_, index)) = found.filter(|(found, _)| found != digest) else { return Ok(Vec::new()) };
+        let mut listed = index.children().to_vec();
+        // Cosign 3.0 enters its bundles with the type of their empty configuration.
+        let untyped =
+            listed.iter_mut().filter(|one| one.artifact_type.as_ref().is_some_and(|it| it.as_str() == OCI_EMPTY));
+        let untyped: Vec<&mut Descriptor> = untyped.take(MAX_RETYPED).collect();
+        for one in untyped {
+            match Box::pin(self.parsed(repository, &Reference::Digest(one.digest))).await {
+                Ok(Some((_, manifest))) => one.artifact_type = manifest.artifact_type().cloned(),
+                Err(error) if error.is_passing() => return Err(error),
+                Ok(None) | Err(_) => {}
+            }
         }
-        let parse = move || Manifest::parse(&index.bytes, Some(&index.media_type));
-        let index = self.0.seams.scope.run_blocking("referrers of an upstream", parse).await;
-        let index = index.map_err(|lost| UpstreamError::Terms(lost.to_string()))?;
-        Ok(index.map_err(|fault| hostile(origin, UpstreamViolation::Manifest(fault)))?.children().to_vec())
+        Ok(listed)
+    }
+
+    async fn parsed(
+        &self,
+        repository: &RemoteName,
+        reference: &Reference,
+    ) -> Result<Option<(Digest, Manifest)>, UpstreamError> {
+        let ManifestAnswer::Here(found) = self.manifest(repository, reference, None).await? else { return Ok(None) };
+        let parse = move || Manifest::parse(&found.bytes, Some(&found.media_type)).map(|it| (found.digest, it));
+        let parsed = self.0.seams.scope.run_blocking("referrers of an upstream", parse).await;
+        let parsed = parsed.map_err(|lost| UpstreamError::Terms(lost.to_string()))?;
+        parsed.map(Some).map_err(|fault| hostile(&self.0.terms.origin, UpstreamViolation::Manifest(fault)))
     }
 }

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ground::egress::OutboundProxy;
+
 use super::block::AddressBlock;
 use super::place::RemoteOrigin;
 
@@ -59,6 +61,8 @@ pub enum UpstreamCredentials {
     File(PathBuf),
     /// A program that speaks the protocol of Docker's credential helpers, as `docker-credential-ecr-login` does.
     Helper(PathBuf),
+    /// This machine's AWS role, for the ECR registry that the file names.
+    AwsRole(PathBuf),
 }
 
 /// A certificate by which this node proves who it is.
@@ -79,17 +83,6 @@ pub struct Trust {
     pub client: Option<ClientCertificate>,
     /// Believe any certificate: then anybody on the way can read the credentials, and change what a tag means.
     pub insecure: bool,
-}
-
-/// An HTTP proxy on the way out. Names are resolved by it, so it decides what a name may lead to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OutboundProxy {
-    /// The proxy.
-    pub origin: RemoteOrigin,
-    /// Name and password there.
-    pub login: Option<(String, UpstreamSecret)>,
-    /// Hosts that are reached without it, as `no_proxy` lists them: names (with all below them), addresses, blocks, `*`.
-    pub except: Vec<String>,
 }
 
 /// What an upstream is asked for at most.
@@ -183,6 +176,8 @@ pub struct UpstreamTerms {
     pub trust: Trust,
     /// The proxy on the way.
     pub through: Option<OutboundProxy>,
+    /// True if hosts with private addresses bypass the proxy, even if its exceptions do not list them.
+    pub private_is_direct: bool,
     /// How much is asked of it.
     pub limits: Limits,
     /// How long it is waited for.
@@ -204,6 +199,7 @@ impl UpstreamTerms {
             certificate_opens_private: true,
             trust: Trust::default(),
             through: None,
+            private_is_direct: false,
             limits: Limits::default(),
             patience: UpstreamTimeouts::default(),
         }

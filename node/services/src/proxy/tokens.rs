@@ -93,7 +93,7 @@ type Kept = Arc<tokio::sync::Mutex<Option<Known>>>;
 /// The tokens for one upstream.
 pub(super) struct Tokens {
     origin: RemoteOrigin,
-    keyring: Keyring,
+    pub(super) keyring: Keyring,
     clock: Arc<dyn Clock>,
     guards: Guards,
     scheme: Mutex<Option<Arc<Scheme>>>,

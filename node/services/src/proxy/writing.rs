@@ -42,6 +42,11 @@ pub(super) fn bare(method: Method) -> Question {
     Question { method, headers: HeaderMap::new(), body: Bytes::new(), size: Size::Small }
 }
 
+/// Another server's words, bounded and without control characters.
+pub(super) fn short_line(text: &str) -> String {
+    text.chars().take(MAX_REASON).filter(|c| !c.is_control()).collect()
+}
+
 /// The error for an answer with an unexpected status.
 pub(super) async fn refusal(answer: Answer) -> UpstreamWriteError {
     let (host, status) = (answer.origin().host().to_owned(), answer.status());
@@ -51,8 +56,14 @@ pub(super) async fn refusal(answer: Answer) -> UpstreamWriteError {
         401 | 403 => "check the upstream's login at this site, and that it may write there",
         _ => status.canonical_reason().unwrap_or("no reason given"),
     };
-    let said = said.pointer("/errors/0/message").and_then(Value::as_str).filter(|_| status != 401);
-    let reason = said.unwrap_or(usual).chars().take(MAX_REASON).filter(|c| !c.is_control()).collect();
+    let first = &said["errors"][0];
+    let reason = match (first["message"].as_str().filter(|_| status != 401), &first["detail"]) {
+        (None, _) => usual.to_owned(),
+        (Some(message), Value::String(detail)) if !detail.is_empty() => format!("{message}: {detail}"),
+        (Some(message), Value::Object(detail)) if !detail.is_empty() => format!("{message}: {}", first["detail"]),
+        (Some(message), _) => message.to_owned(),
+    };
+    let reason = short_line(&reason);
     UpstreamWriteError::Refused { host, status: status.as_u16(), reason }
 }
 

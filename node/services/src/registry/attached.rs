@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 
-use protocol::{Digest, Reference, RepositoryName, Tag};
+use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
 
 use super::artifacts::MAX_LOOKED;
 use super::describe::COSIGN_SIGNATURE;
@@ -23,6 +23,11 @@ pub(super) fn subject_of(tag: &Tag) -> Option<Digest> {
     let rest = tag.as_str().strip_prefix(PREFIX)?;
     let hex = SUFFIXES.iter().find_map(|suffix| rest.strip_suffix(suffix))?;
     format!("sha256:{hex}").parse().ok()
+}
+
+/// Whether an artifact type is that of a signature by cosign or notation.
+pub(super) fn is_signature_type(kind: &MediaType) -> bool {
+    ["sigstore", "cosign", "notary"].iter().any(|signer| kind.as_str().contains(signer))
 }
 
 impl Registry {

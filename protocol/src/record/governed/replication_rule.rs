@@ -29,7 +29,7 @@ pub enum RuleFilterKind {
     Tag,
     /// The labels of the artifact.
     Label,
-    /// Harbor's type of resource. It selects everything.
+    /// Harbor's type of resource: `image` for container images only, `artifact` for everything.
     Resource,
 }
 

@@ -137,3 +137,33 @@ async fn the_first_byte_of_a_layer_may_take_forty_seconds() {
     }
     assert_eq!(all(soon(asking).await.unwrap().unwrap()).await.unwrap(), b"layer");
 }
+
+#[tokio::test]
+async fn a_bundle_that_is_listed_as_an_empty_configuration_gets_its_own_type() {
+    use protocol::media_type::OCI_EMPTY;
+    let bundle = MANIFEST.replace("[]", r#"[],"artifactType":"a/bundle""#);
+    let digest = Digest::sha256(bundle.as_bytes());
+    let entry = format!(r#"[{{"mediaType":"{INDEX}","digest":"{digest}","size":2,"artifactType":"{OCI_EMPTY}"}}]"#);
+    let evil = Evil::new(move |asked| match asked {
+        _ if asked.is("/referrers/") => answer(404, &[], ""),
+        _ if asked.is("/manifests/sha256-") => index(&MANIFEST.replace("[]", &entry)),
+        _ => index(&bundle),
+    })
+    .await;
+    let (upstream, wanted) = (evil.upstream(Guards::default()), "a/bundle".parse().unwrap());
+    let listed = soon(upstream.referrers(&repository(), &Digest::sha256(b"image"), Some(&wanted))).await.unwrap();
+    assert_eq!(listed.iter().map(|one| one.digest).collect::<Vec<_>>(), [digest]);
+}
+
+#[tokio::test]
+async fn a_refused_referrers_tag_means_none_only_if_the_subject_can_be_read() {
+    for can_be_read in [true, false] {
+        let evil = Evil::new(move |asked| {
+            let length = [("content-type", INDEX), ("content-length", "2")];
+            if can_be_read && asked.is("HEAD ") { vec![Act::Say(head(200, &length))] } else { answer(403, &[], "") }
+        })
+        .await;
+        let listed = soon(evil.upstream(Guards::default()).referrers(&repository(), &Digest::sha256(b""), None)).await;
+        assert_eq!(listed.ok(), can_be_read.then(Vec::new));
+    }
+}

@@ -24,7 +24,7 @@ use crate::directory::{
     stored_by_id,
 };
 use crate::policy::{Resource, SystemPermit};
-use crate::proxy::RemoteOrigin;
+use crate::proxy::{RegistryVendor, RemoteOrigin, UpstreamError, check_ecr_upstream};
 use crate::registry::Registry;
 use crate::registry::mirror::Exposure;
 use storage::Store;
@@ -126,6 +126,7 @@ impl GovernedResource for UpstreamKind {
             let known = PRESETS.iter().filter(|preset| preset.url == upstream.url);
             upstream.realms = known.flat_map(|preset| preset.realms).map(|realm| (*realm).to_owned()).collect();
         }
+        check_ecr(upstream, "").map_err(invalid)?;
         check(upstream)
     }
 
@@ -282,6 +283,10 @@ fn check(Upstream { name, description, kind, realms, certificates, .. }: &Upstre
     Ok(())
 }
 
+fn check_ecr(upstream: &Upstream, user: &str) -> Result<(), String> {
+    if upstream.kind == RegistryVendor::Ecr.as_str() { check_ecr_upstream(&upstream.url, user) } else { Ok(()) }
+}
+
 /// Whether the upstream gets a host name that has only private addresses and that no certificate proves. The name is
 /// resolved only now, so the owner of a public name can't lead the node into a private network later.
 async fn moves_to_private_network(registry: &Registry, old: Option<&Upstream>, change: &RegistryChange) -> bool {
@@ -308,6 +313,11 @@ impl UpstreamLogin {
         Ok(secret_of::<UpstreamKind>(store, upstream).await?.and_then(|bytes| Self::decode(&bytes, upstream)))
     }
 
+    /// Refuses an AWS access key that would be sent as a password.
+    pub(in crate::registry) fn check(&self, upstream: &Upstream) -> Result<(), String> {
+        check_ecr(upstream, &self.user)
+    }
+
     /// User name and password, then the text of the [`Exposure`]. Logins stored by older versions lack that text.
     fn decode(bytes: &[u8], upstream: &Upstream) -> Option<Self> {
         let ((user, password), rest) = postcard::take_from_bytes::<(String, String)>(bytes).ok()?;
@@ -318,10 +328,9 @@ impl UpstreamLogin {
 
     fn encode(&self, upstream: &Upstream) -> Result<Vec<u8>, DirectoryError> {
         let (user, password) = (&self.user, self.password.reveal());
-        if user.contains([':', '\n']) || user.len() + password.len() > MAX_LOGIN || password.contains(['\r', '\n']) {
-            return Err(invalid(
-                "access_key must have no colon, access_secret must be one line, and both at most 16 KiB",
-            ));
+        self.check(upstream).map_err(invalid)?;
+        if user.contains([':', '\n']) || user.len() + password.len() > MAX_LOGIN {
+            return Err(invalid("access_key must have no colon, and be at most 16 KiB together with access_secret"));
         }
         postcard::to_stdvec(&(user, password, Exposure::of(upstream).text()))
             .map_err(|error| invalid(error.to_string()))
@@ -376,6 +385,7 @@ impl Registry {
     }
 
     /// Checks that an upstream answers this node: a stored one with trial changes, or one that the request describes.
+    /// Returns the HTTP proxy on the way, if there is one.
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`] with the reason, [`DirectoryError::Absent`].
@@ -384,7 +394,7 @@ impl Registry {
         permit: SystemPermit,
         id: Option<u32>,
         mut change: RegistryChange,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<Option<String>, DirectoryError> {
         let old = id.map(|id| self.item::<UpstreamKind>(&GovernedPermit::System(permit), id)).transpose()?;
         UpstreamKind::before_save(self, old.as_ref(), &mut change).await;
         let mut trial = Upstream { id: 0, ..old.clone().unwrap_or_default() };
@@ -397,7 +407,16 @@ impl Registry {
         let (user, password) = requested_login(&change, true);
         let [user, password] = [user, password].map(|text| text.filter(|text| !text.is_empty()));
         let answer = self.mirror.ping(&trial, UpstreamLogin::completed(user, password, stored), old.is_some()).await;
-        answer.map_err(|error| invalid(format!("the registry can't be used: {error}")))
+        let proxy = Box::pin(self.mirror.proxy_for(&trial)).await;
+        let Err(error) = answer else { return Ok(proxy) };
+        let route = match proxy {
+            Some(proxy) if !error.to_string().contains(&proxy) => format!(" (through the proxy {proxy})"),
+            None if matches!(error, UpstreamError::Unreachable { .. } | UpstreamError::Late { .. }) => {
+                " (without a proxy; if this site needs one, see proxy.through)".into()
+            }
+            Some(_) | None => String::new(),
+        };
+        Err(invalid(format!("the registry can't be used: {error}{route}")))
     }
 }
 

@@ -7,14 +7,15 @@ use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 
 use ground::cost::Mutex;
+use ground::egress::OutboundProxy;
 use protocol::record::governed;
 use protocol::seam::FileSystem;
 
 use super::super::governed::UpstreamLogin;
 use crate::directory::{UpstreamEntry, answers_at};
 use crate::proxy::{
-    AddressBlock, Login, OutboundProxy, RegistryVendor, RemoteOrigin, UpstreamClient, UpstreamCredentials,
-    UpstreamError, UpstreamSeams, UpstreamSecret, UpstreamStatistics, UpstreamTerms,
+    AddressBlock, Login, RegistryVendor, RemoteOrigin, UpstreamClient, UpstreamCredentials, UpstreamError,
+    UpstreamSeams, UpstreamSecret, UpstreamStatistics, UpstreamTerms,
 };
 
 /// What of an upstream is this node's own to know.
@@ -108,11 +109,12 @@ pub(super) fn terms(
     fs: &dyn FileSystem,
 ) -> Result<UpstreamTerms, UpstreamError> {
     let mut terms = terms_of(is)?;
+    login.as_ref().map_or(Ok(()), |login| login.check(is)).map_err(UpstreamError::Terms)?;
     terms.realms.extend(is.realms.iter().filter(|realm| !terms.realms.contains(realm)).cloned().collect::<Vec<_>>());
     if is.private {
         terms.open.extend(AddressBlock::PRIVATE);
     } else if let Ok(typed) = terms.origin.host().parse::<IpAddr>()
-        && AddressBlock::PRIVATE.iter().any(|block| block.contains(typed))
+        && ground::egress::block::is_private(typed)
     {
         // Whoever wrote it as an address knows where it is. Nothing else there is open by that.
         terms.open.extend(typed.to_string().parse::<AddressBlock>());
@@ -141,7 +143,7 @@ pub(super) fn operators(
     let is_file = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     let directory = own.credentials.as_ref().filter(|_| is.name.chars().all(is_file) && !is.name.starts_with('.'))?;
     // Such a name would have another upstream's helper read as a password.
-    if matches!(is.name.rsplit_once('.'), Some((_, "helper" | "allow"))) {
+    if matches!(is.name.rsplit_once('.'), Some((_, "helper" | "allow" | "aws-role"))) {
         return None;
     }
     // A file system that ignores case would give the login of `hub` to an upstream `HUB`.
@@ -149,12 +151,11 @@ pub(super) fn operators(
         fs.list(directory).map_or(true, |all| all.iter().any(|entry| path.file_name() == Some(entry.name.as_ref())))
     };
     let there = |path: &PathBuf| fs.file_len(path).is_ok_and(|len| len.is_some()) && is_spelt_so(path);
-    let (helper, file) = (directory.join(format!("{}.helper", is.name)), directory.join(&is.name));
-    if there(&helper) {
-        Some(UpstreamCredentials::Helper(helper))
-    } else {
-        there(&file).then_some(UpstreamCredentials::File(file))
-    }
+    let file = |suffix: &str| Some(directory.join(format!("{}{suffix}", is.name))).filter(there);
+    file(".helper")
+        .map(UpstreamCredentials::Helper)
+        .or_else(|| file(".aws-role").map(UpstreamCredentials::AwsRole))
+        .or_else(|| file("").map(UpstreamCredentials::File))
 }
 
 /// What was said to this node.

@@ -21,7 +21,10 @@ use crate::registry::{BlobError, InternalFault, ReadableBlob, UploadError};
 const PIECE: u64 = 256 * 1024;
 
 /// The size of a chunk, for rules that upload in chunks. It is Harbor's.
-const CHUNK: u64 = 10 << 20;
+pub(super) const CHUNK: u64 = 10 << 20;
+
+/// The size after a refusal: GHCR takes no more. After a second refusal blobs are sent whole.
+const SMALL_CHUNK: u64 = 4 << 20;
 
 /// Bytes of a download that a crash can lose.
 const SAVED_EVERY: u64 = 1 << 20;
@@ -127,8 +130,20 @@ impl Attempt<'_> {
             }
             return Ok(self.client.finish_upload(upload, digest, whole.into()).await?);
         }
-        let outcome = match Box::pin(self.send_rest(&mut upload, *size, &mut source, (&note, there))).await {
+        // A registry keeps only whole chunks, and an upload can go on only with chunks.
+        let chunk = if of.run.rule.in_chunks || is_resumed { *locked(&of.run.chunk) } else { u64::MAX };
+        let outcome = match Box::pin(self.send_rest(&mut upload, (*size, chunk), &mut source, (&note, there))).await {
             Ok(()) => self.client.finish_upload(upload, digest, Bytes::new()).await.map_err(TransferError::from),
+            // After the first chunk, 416 means that the upload is lost.
+            Err(TransferError::Declined(status @ (400 | 405 | 413 | 416), why))
+                if chunk != u64::MAX && !is_resumed && (status != 416 || upload.offset == 0) =>
+            {
+                let (next, how) =
+                    if chunk == CHUNK { (SMALL_CHUNK, "in chunks of 4 MiB") } else { (u64::MAX, "without chunks") };
+                *locked(&of.run.chunk) = next;
+                registry.store.meta().put_locals(vec![(note, None)]).await?;
+                return Err(TransferError::Passing(format!("{why}; trying again {how}")));
+            }
             Err(error) => Err(error),
         };
         if !outcome.as_ref().is_err_and(TransferError::is_passing) {
@@ -146,13 +161,12 @@ impl Attempt<'_> {
     async fn send_rest(
         &self,
         upload: &mut RemoteUpload,
-        size: u64,
+        (size, chunk): (u64, u64),
         source: &mut Outbound<'_>,
         (note, there): (&str, &RemoteName),
     ) -> Result<(), TransferError> {
         let (run, mut noted) = (self.of.run, String::new());
-        // A registry keeps only whole chunks, and an upload can go on only with chunks.
-        let most = if run.rule.in_chunks || upload.offset > 0 { CHUNK.max(upload.least_chunk) } else { size };
+        let most = chunk.max(upload.least_chunk);
         loop {
             if noted != upload.address() {
                 noted = upload.address();

@@ -2,18 +2,29 @@
 
 use protocol::{Digest, Reference, Tag};
 use serde_json::json;
+use storage::meta::StoredManifest;
 
 use super::error::TransferError;
 use super::origin;
+use super::sides::{is_image, own_index};
 use super::together::Locked;
 use super::transfer::{Attempt, parsed};
 use crate::proxy::RemoteChange;
 
+/// The empty index that takes the place of a tag's manifest. A later try recognises it by its digest.
+fn placeholder(tag: &Tag, replaced: Digest) -> Result<StoredManifest, TransferError> {
+    own_index(json!({ "manifests": [], "annotations": { "deleted": format!("{tag}@{replaced}") } }))
+}
+
 impl Attempt<'_> {
     async fn delete_there(&self, reference: &Reference, origin: &str) -> Result<(), TransferError> {
-        match self.client.delete_manifest((&self.of.there, reference), origin).await? {
-            RemoteChange::Done | RemoteChange::DoneAndListed => Ok(()),
-            RemoteChange::CameFromThere => Err(TransferError::CameFromThere),
+        let outcome = Box::pin(self.client.delete_manifest((&self.of.there, reference), origin)).await;
+        match outcome.map_err(TransferError::from) {
+            Ok(RemoteChange::Done | RemoteChange::DoneAndListed) => Ok(()),
+            Ok(RemoteChange::CameFromThere) => Err(TransferError::CameFromThere),
+            // Some registries answer 404 to every delete.
+            Err(TransferError::Declined(404, _)) if self.at_destination(reference).await?.is_none() => Ok(()),
+            Err(error) => Err(error),
         }
     }
 
@@ -24,27 +35,47 @@ impl Attempt<'_> {
             return Ok(());
         };
         let Some(present) = self.at_destination(&reference).await? else { return Ok(()) };
-        if !history.iter().any(|version| version.digest == Some(present)) {
+        let is_meant = |was: &Digest| *was == present || placeholder(tag, *was).is_ok_and(|it| it.digest == present);
+        let Some(was) = history.iter().filter_map(|version| version.digest).find(is_meant) else {
             of.note(&format!("{tag}: kept at the destination, where it names {present}, which it never named here"));
+            return Ok(());
+        };
+        if !Box::pin(self.is_selected_there(was)).await? {
             return Ok(());
         }
         let origin = self.origin_to_send(origin::of_actor(&deleted.actor).as_deref())?;
         match self.delete_there(&reference, &origin).await {
-            Err(TransferError::Declined(400 | 405, _)) => self.delete_by_placeholder(&reference, &origin).await?,
+            Err(TransferError::Declined(400 | 404 | 405, _)) if !self.client.deletes_by_vendor_api().await? => {
+                Box::pin(self.delete_by_placeholder(tag, was, &origin)).await?;
+            }
             outcome => outcome?,
         }
         of.note(&format!("{tag}: deleted"));
         Ok(())
     }
 
+    /// Whether the rule's filter of resources selects a manifest of the destination.
+    async fn is_selected_there(&self, digest: Digest) -> Result<bool, TransferError> {
+        if !self.of.run.selection.only_images {
+            return Ok(true);
+        }
+        let Some(manifest) = self.manifest_there(&Reference::Digest(digest)).await? else { return Ok(true) };
+        Ok(is_image(parsed(&manifest)?.artifact_type()))
+    }
+
     /// For registries that delete only by digest, which would take the image and its other tags too: the tag is moved to
-    /// an empty index, and that is deleted.
-    async fn delete_by_placeholder(&self, tag: &Reference, origin: &str) -> Result<(), TransferError> {
-        let note = format!("{tag} at {}", self.of.run.registry.now().0);
+    /// an empty index, and that is deleted. If it can't be deleted, the tag gets its manifest back.
+    async fn delete_by_placeholder(&self, tag: &Tag, was: Digest, origin: &str) -> Result<(), TransferError> {
+        let (reference, placeholder) = (Reference::Tag(tag.clone()), placeholder(tag, was)?);
         // A digest that no manifest has: where deleting is off, this fails before the tag is moved.
-        self.delete_there(&Reference::Digest(Digest::sha256(note.as_bytes())), origin).await?;
-        let placeholder = self.put_index(tag, &json!({ "manifests": [], "annotations": { "deleted": note } })).await?;
-        self.delete_there(&Reference::Digest(placeholder), origin).await
+        self.delete_there(&Reference::Digest(Digest::sha256(tag.as_str().as_bytes())), origin).await?;
+        let before = self.manifest_there(&Reference::Digest(was)).await?;
+        self.put_there(&reference, &placeholder).await?;
+        let outcome = self.delete_there(&Reference::Digest(placeholder.digest), origin).await;
+        if let (Err(_), Some(before)) = (&outcome, before) {
+            self.put_there(&reference, &before).await?;
+        }
+        outcome
     }
 
     pub(super) async fn delete_manifest(&self, digest: Digest, first: Option<&str>) -> Result<(), TransferError> {
@@ -55,6 +86,7 @@ impl Attempt<'_> {
             // A record that is void, or of another project, can name any manifest.
             || self.of.run.registry.store.meta().deleted_manifest(&self.of.here, &digest).await?.is_none()
             || self.at_destination(&reference).await?.is_none()
+            || !Box::pin(self.is_selected_there(digest)).await?
         {
             return Ok(());
         }

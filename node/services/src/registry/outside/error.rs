@@ -23,6 +23,9 @@ pub(in crate::registry) enum TransferError {
     /// Something has to change first.
     #[error("{0}")]
     Lasting(String),
+    /// The image is there, but an attachment is not.
+    #[error("{0}")]
+    Incomplete(String),
     /// The destination is where this change was first made.
     #[error("this change came from there")]
     CameFromThere,
@@ -37,7 +40,7 @@ impl TransferError {
         match self {
             Self::Upstream(error) => error.is_passing(),
             Self::Passing(_) => true,
-            Self::Declined(..) | Self::Lasting(_) | Self::CameFromThere => false,
+            Self::Declined(..) | Self::Lasting(_) | Self::Incomplete(_) | Self::CameFromThere => false,
         }
     }
 

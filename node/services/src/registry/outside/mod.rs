@@ -4,6 +4,7 @@
 //! each repository. A task compares both sides and copies what differs (`transfer`), so it is safe to repeat. `ledger`
 //! stores tasks and logs as local values named `outside.…`.
 
+mod attachments;
 mod blobs;
 mod deletes;
 mod error;

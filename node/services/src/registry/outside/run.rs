@@ -42,6 +42,8 @@ pub(super) struct Run<'a> {
     pub(super) upstream: UpstreamEntry,
     pub(super) selection: RuleSelection,
     pub(super) blob_turns: Semaphore,
+    /// The size of a chunk for `in_chunks`. It changes when the registry refuses one.
+    pub(super) chunk: Mutex<u64>,
     /// The repositories that its tasks write.
     pub(super) destinations: BTreeSet<String>,
     number: u64,
@@ -71,6 +73,7 @@ impl<'a> Run<'a> {
             tally: registry.tally(number).await?.into(),
             throttle: UpstreamThrottle::new(rate, Duration::from_secs(1)).into(),
             blob_turns: Semaphore::new(BLOBS_AT_ONCE),
+            chunk: super::blobs::CHUNK.into(),
             destinations: BTreeSet::new(),
             is_waiting: true.into(),
             given_up: Mutex::default(),

@@ -11,6 +11,8 @@ pub(in crate::registry) struct RuleSelection {
     /// Each with whether it excludes.
     tags: Vec<(Doublestar, bool)>,
     labels: Vec<(Vec<String>, bool)>,
+    /// Whether charts and other artifacts are left out.
+    pub(super) only_images: bool,
     namespace: String,
     replaced: i32,
 }
@@ -31,7 +33,7 @@ impl RuleSelection {
                 RuleFilterKind::Name => read.names.push(pattern("repositories")?),
                 RuleFilterKind::Tag => read.tags.push((pattern("tags")?, excludes)),
                 RuleFilterKind::Label => read.labels.push((values, excludes)),
-                RuleFilterKind::Resource => {}
+                RuleFilterKind::Resource => read.only_images |= first == "image",
             }
         }
         Ok(read)

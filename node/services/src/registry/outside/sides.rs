@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use storage::meta::{ActorOrigin, Page, StoredManifest};
 use tokio::sync::OwnedMutexGuard;
 
+use super::attachments::TypedReferrer;
 use super::error::TransferError;
 use super::origin;
 use super::plan::PAGE;
@@ -22,11 +23,19 @@ use crate::auth::Actor;
 use crate::directory::{DirectoryError, MADE_BY_ROBOT};
 use crate::policy::{Gate, Permit, RepositoryRight};
 use crate::proxy::{ManifestAnswer, RemoteChange, SourceTime, UpstreamError};
+use crate::registry::attached::subject_of;
 use crate::registry::mirror::MirroredManifest;
 use crate::registry::{ManifestPush, NewProject};
 
 /// The most tags of one repository.
 const MAX_TAGS: usize = 200_000;
+
+/// Whether a manifest with this artifact type is a container image or an index of them.
+pub(super) fn is_image(artifact_type: Option<&MediaType>) -> bool {
+    const CONFIGS: [&str; 2] =
+        ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
+    artifact_type.is_none_or(|kind| CONFIGS.contains(&kind.as_str()))
+}
 
 impl Transfer<'_> {
     pub(super) fn permit<R: RepositoryRight>(&self, repository: &RepositoryName) -> Permit<R> {
@@ -109,7 +118,11 @@ impl Attempt<'_> {
         let mut tags = match exact.filter(|_| of.run.rule.pulls) {
             Some(tags) => tags,
             None => {
-                let listed = self.list_tags().await?;
+                let listed = self.list_tags(of.run.rule.pulls).await?;
+                if listed.is_none() && of.run.rule.pulls && selection.exact_repositories().is_some() {
+                    return Err(TransferError::Lasting(format!("{} has no such repository", of.run.upstream.name)));
+                }
+                let listed = listed.unwrap_or_default();
                 of.listed.get_or_init(|| listed).clone()
             }
         };
@@ -147,27 +160,24 @@ impl Attempt<'_> {
         }
     }
 
-    async fn list_tags(&self) -> Result<BTreeSet<Tag>, TransferError> {
+    /// The tags of the other registry, or of this one. `None`: it has no such repository.
+    async fn list_tags(&self, there: bool) -> Result<Option<BTreeSet<Tag>>, TransferError> {
         let (of, mut tags) = (self.of, BTreeSet::<Tag>::new());
         loop {
-            let (page, more) = if of.run.rule.pulls {
-                let page = self.client.tags(&of.there, tags.last(), 10 * PAGE).await?;
-                if page.is_none() && of.run.selection.exact_repositories().is_some() {
-                    return Err(TransferError::Lasting(format!("{} has no such repository", of.run.upstream.name)));
-                }
-                page.map(|page| (page.tags, page.more)).unwrap_or_default()
+            let page = if there {
+                self.client.tags(&of.there, tags.last(), 10 * PAGE).await?.map(|page| (page.tags, page.more))
             } else {
                 let page = Page { after: tags.last().map(ToString::to_string), limit: PAGE };
-                let page = of.run.registry.store.meta().tags(&of.here, page).await?;
-                page.map(|page| (page.items, page.more)).unwrap_or_default()
+                of.run.registry.store.meta().tags(&of.here, page).await?.map(|page| (page.items, page.more))
             };
+            let Some((page, more)) = page else { return Ok(None) };
             let before = tags.len();
             tags.extend(page);
             if tags.len() > MAX_TAGS {
                 return Err(TransferError::Lasting(format!("it has more than {MAX_TAGS} tags: name those to copy")));
             }
             if !more || tags.len() == before {
-                return Ok(tags);
+                return Ok(Some(tags));
             }
         }
     }
@@ -200,36 +210,57 @@ impl Attempt<'_> {
         Ok(self.of.run.registry.store.meta().artifact(&self.of.here, reference).await?.map(|view| view.digest))
     }
 
-    async fn digest_there(&self, reference: &Reference) -> Result<Option<Digest>, UpstreamError> {
-        Ok(Box::pin(self.client.head(&self.of.there, reference)).await?.map(|described| described.digest))
+    async fn digest_there(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {
+        match Box::pin(self.client.head(&self.of.there, reference)).await {
+            Err(error) => Box::pin(self.absent_or(reference, error)).await,
+            Ok(found) => Ok(found.map(|described| described.digest)),
+        }
+    }
+
+    /// Takes a refusal for absence where it can mean that. Many registries refuse a repository that does not exist yet, and
+    /// Artifactory a tag. The list of tags decides; without one, the push that follows does.
+    async fn absent_or<T>(&self, reference: &Reference, error: UpstreamError) -> Result<Option<T>, TransferError> {
+        let UpstreamError::Denied { status, .. } = error else { return Err(error.into()) };
+        let pushes = !self.of.run.rule.pulls;
+        let list = || async {
+            match Box::pin(self.list_tags(true)).await {
+                Err(TransferError::Upstream(UpstreamError::Denied { .. })) => Ok(None),
+                listed => listed,
+            }
+        };
+        let is_absent = match reference {
+            Reference::Digest(_) => pushes,
+            Reference::Tag(tag) => match self.of.listed_there.get_or_try_init(list).await? {
+                Some(listed) => !listed.contains(tag),
+                None => pushes || (status == 403 && subject_of(tag).is_some()),
+            },
+        };
+        if is_absent { Ok(None) } else { Err(error.into()) }
     }
 
     pub(super) async fn at_source(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {
-        if self.of.run.rule.pulls { Ok(self.digest_there(reference).await?) } else { self.digest_here(reference).await }
+        if self.of.run.rule.pulls { self.digest_there(reference).await } else { self.digest_here(reference).await }
     }
 
     pub(super) async fn at_destination(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {
-        if self.of.run.rule.pulls {
-            return self.digest_here(reference).await;
-        }
-        match self.digest_there(reference).await {
-            // Many registries refuse a repository that does not exist yet. Then they refuse its list of tags too.
-            Err(UpstreamError::Denied { .. }) if self.is_unreadable().await => Ok(None),
-            found => Ok(found?),
-        }
-    }
-
-    async fn is_unreadable(&self) -> bool {
-        matches!(self.client.tags(&self.of.there, None, 1).await, Ok(None) | Err(UpstreamError::Denied { .. }))
+        if self.of.run.rule.pulls { self.digest_here(reference).await } else { self.digest_there(reference).await }
     }
 
     pub(super) async fn manifest_there(&self, reference: &Reference) -> Result<Option<StoredManifest>, TransferError> {
-        Ok(match Box::pin(self.client.manifest(&self.of.there, reference, None)).await? {
-            ManifestAnswer::Here(it) => {
-                Some(StoredManifest { digest: it.digest, media_type: it.media_type, bytes: it.bytes })
+        match Box::pin(self.client.manifest(&self.of.there, reference, None)).await {
+            Ok(ManifestAnswer::Here(it)) => {
+                Ok(Some(StoredManifest { digest: it.digest, media_type: it.media_type, bytes: it.bytes }))
             }
-            ManifestAnswer::Absent | ManifestAnswer::NotModified => None,
-        })
+            Ok(ManifestAnswer::Absent | ManifestAnswer::NotModified) => Ok(None),
+            Err(error) => Box::pin(self.absent_or(reference, error)).await,
+        }
+    }
+
+    pub(super) async fn is_image_at_source(&self, digest: Digest) -> Result<bool, TransferError> {
+        match self.of.run.registry.store.meta().artifact(&self.of.here, &Reference::Digest(digest)).await? {
+            Some(view) => Ok(is_image(view.artifact_type.as_ref())),
+            None => Ok(is_image(parsed(&self.source_manifest(digest).await?)?.artifact_type())),
+        }
     }
 
     pub(super) async fn source_manifest(&self, digest: Digest) -> Result<StoredManifest, TransferError> {
@@ -264,35 +295,42 @@ impl Attempt<'_> {
         Ok(listing.items)
     }
 
-    async fn referrers_there(&self, subject: &Digest) -> Result<Vec<Digest>, TransferError> {
+    async fn referrers_there(&self, subject: &Digest) -> Result<Vec<TypedReferrer>, TransferError> {
         match Box::pin(self.client.referrers(&self.of.there, subject, None)).await {
             Err(UpstreamError::Denied { .. }) if self.of.run.order.dry_run => Ok(Vec::new()),
-            listed => Ok(listed?.into_iter().map(|referrer| referrer.digest).collect()),
+            listed => Ok(listed?.into_iter().map(|referrer| (referrer.digest, referrer.artifact_type)).collect()),
         }
     }
 
-    pub(super) async fn source_referrers(&self, subject: &Digest) -> Result<Vec<Digest>, TransferError> {
-        if !self.of.run.rule.pulls {
-            return self.referrers_here(subject).await;
+    pub(super) async fn source_referrers(&self, subject: &Digest) -> Result<Vec<TypedReferrer>, TransferError> {
+        let (of, mut alive) = (self.of, Vec::new());
+        if !of.run.rule.pulls {
+            for digest in self.referrers_here(subject).await? {
+                let view = of.run.registry.store.meta().artifact(&of.here, &Reference::Digest(digest)).await?;
+                alive.push((digest, view.and_then(|view| view.artifact_type)));
+            }
+            return Ok(alive);
         }
-        let mut alive = Vec::new();
-        for digest in self.referrers_there(subject).await? {
-            // A referrers tag may still list a manifest that was deleted.
+        for (digest, kind) in self.referrers_there(subject).await? {
+            // A referrers tag may still list a manifest that was deleted. One that is refused fails when it is copied.
             let reference = Reference::Digest(digest);
-            if self.digest_here(&reference).await?.is_some() || self.digest_there(&reference).await?.is_some() {
-                alive.push(digest);
+            let is_alive = self.digest_here(&reference).await?.is_some()
+                || match self.digest_there(&reference).await {
+                    Err(error) if error.is_passing() => return Err(error),
+                    found => !matches!(found, Ok(None)),
+                };
+            if is_alive {
+                alive.push((digest, kind));
             }
         }
         Ok(alive)
     }
 
     pub(super) async fn destination_referrers(&self, subject: &Digest) -> Result<BTreeSet<Digest>, TransferError> {
-        let listed = if self.of.run.rule.pulls {
-            self.referrers_here(subject).await
-        } else {
-            self.referrers_there(subject).await
-        };
-        Ok(listed?.into_iter().collect())
+        if self.of.run.rule.pulls {
+            return Ok(self.referrers_here(subject).await?.into_iter().collect());
+        }
+        Ok(self.referrers_there(subject).await?.into_iter().map(|(digest, _)| digest).collect())
     }
 
     /// Returns whether the destination lists the manifest among the referrers of its subject by itself.
@@ -351,16 +389,24 @@ impl Attempt<'_> {
         } else if entries.len() == before {
             return Ok(());
         }
-        self.put_index(&tag, &json!({ "manifests": entries })).await.map(drop)
+        self.put_there(&tag, &own_index(json!({ "manifests": entries }))?).await
     }
 
-    /// Pushes an index of our own making with these members, and returns its digest.
-    pub(super) async fn put_index(&self, tag: &Reference, members: &Value) -> Result<Digest, TransferError> {
-        let mut index = members.clone();
-        (index["schemaVersion"], index["mediaType"]) = (json!(2), json!(OCI_INDEX));
-        let (bytes, origin) = (bytes::Bytes::from(index.to_string()), self.origin_to_send(None)?);
-        let media_type: MediaType = OCI_INDEX.parse().map_err(TransferError::lasting)?;
-        self.client.put_manifest((&self.of.there, tag), (&media_type, bytes.clone()), &origin, None).await?;
-        Ok(Digest::sha256(&bytes))
+    /// Pushes a manifest that is no copy from this registry.
+    pub(super) async fn put_there(&self, tag: &Reference, manifest: &StoredManifest) -> Result<(), TransferError> {
+        let (content, origin) = ((&manifest.media_type, manifest.bytes.clone()), self.origin_to_send(None)?);
+        self.client.put_manifest((&self.of.there, tag), content, &origin, None).await?;
+        Ok(())
     }
+}
+
+/// An OCI index with these members.
+pub(super) fn own_index(mut index: Value) -> Result<StoredManifest, TransferError> {
+    (index["schemaVersion"], index["mediaType"]) = (json!(2), json!(OCI_INDEX));
+    let (bytes, media_type) = (bytes::Bytes::from(index.to_string()), OCI_INDEX.parse::<MediaType>());
+    Ok(StoredManifest {
+        digest: Digest::sha256(&bytes),
+        media_type: media_type.map_err(TransferError::lasting)?,
+        bytes,
+    })
 }

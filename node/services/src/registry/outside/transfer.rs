@@ -16,10 +16,10 @@ use super::origin;
 use super::run::{BLOBS_AT_ONCE, Run, locked};
 use super::together::{Locked, Work, side_by_side};
 use crate::proxy::{RemoteName, SourceTime, UpstreamClient};
-use crate::registry::attached::{SUFFIXES, subject_of};
+use crate::registry::attached::subject_of;
 
 /// Tags of one repository that are copied at the same time.
-const TAGS_AT_ONCE: usize = 4;
+pub(super) const TAGS_AT_ONCE: usize = 4;
 
 /// How deep indexes and referrers may nest, and how many manifests may belong to one tag.
 const MAX_DEPTH: usize = 16;
@@ -39,6 +39,8 @@ pub(super) struct Transfer<'a> {
     pub(super) task: &'a Mutex<StoredTask>,
     /// All tags of the source, if they were listed.
     pub(super) listed: OnceLock<BTreeSet<Tag>>,
+    /// All tags of the other registry, listed after it has refused one; `None` if it refuses the list too.
+    pub(super) listed_there: tokio::sync::OnceCell<Option<BTreeSet<Tag>>>,
     /// The labels at a Harbor that is pulled from.
     pub(super) labels: OnceLock<BTreeMap<Digest, Vec<String>>>,
     /// What a dry run has counted.
@@ -63,7 +65,9 @@ pub(super) struct Attempt<'a> {
     pub(super) of: &'a Transfer<'a>,
     pub(super) client: UpstreamClient,
     /// The manifests whose attachments were compared, and how many manifests were read.
-    seen: Mutex<(BTreeSet<Digest>, usize)>,
+    pub(super) seen: Mutex<(BTreeSet<Digest>, usize)>,
+    /// The failure of an attachment, kept until the others are copied.
+    pub(super) deferred: Mutex<Option<TransferError>>,
 }
 
 pub(super) fn parsed(manifest: &StoredManifest) -> Result<Manifest, TransferError> {
@@ -90,6 +94,7 @@ impl<'a> Transfer<'a> {
             there: there.parse().map_err(|why: protocol::name::NameError| wrong(&there, &why))?,
             saved: run.registry.clock.monotonic().into(),
             listed: OnceLock::new(),
+            listed_there: tokio::sync::OnceCell::new(),
             project: OnceLock::new(),
             labels: OnceLock::new(),
             counted: Mutex::default(),
@@ -131,7 +136,7 @@ impl<'a> Transfer<'a> {
 
     async fn attempt(&self) -> Result<Attempt<'_>, TransferError> {
         self.check_repository()?;
-        Ok(Attempt { of: self, client: self.run.client().await?, seen: Mutex::default() })
+        Ok(Attempt { of: self, client: self.run.client().await?, seen: Mutex::default(), deferred: Mutex::default() })
     }
 
     /// What is to be compared. Makes the destination's project if there is anything.
@@ -176,7 +181,8 @@ impl<'a> Transfer<'a> {
             }
         };
         if let Err(error) = outcome {
-            self.note(&format!("{name}: not copied: {error}"));
+            let state = if matches!(error, TransferError::Incomplete(_)) { "incomplete" } else { "not copied" };
+            self.note(&format!("{name}: {state}: {error}"));
             locked(&self.failures).push(format!("{name}: {error}"));
         } else if let Some(left) = &mut locked(self.task).changes {
             left.retain(|other| other != change);
@@ -215,7 +221,12 @@ impl<'a> Transfer<'a> {
         if !is_selected || !self.run.selection.takes_labels(&self.labels_of(&digest)) {
             return Ok(());
         }
-        attempt.copy_tag(&tag, digest, 0).await
+        if self.run.selection.only_images && !Box::pin(attempt.is_image_at_source(digest)).await? {
+            return Ok(());
+        }
+        attempt.copy_tag(&tag, digest, 0).await?;
+        let deferred = locked(&attempt.deferred).take();
+        deferred.map_or(Ok(()), Err)
     }
 }
 
@@ -275,7 +286,12 @@ impl Attempt<'_> {
         Ok(!brings.layers().is_empty() && brings.layers().iter().all(|layer| has.layers().contains(layer)))
     }
 
-    fn copy_tag<'s>(&'s self, tag: &'s Tag, digest: Digest, depth: usize) -> Work<'s, Result<(), TransferError>> {
+    pub(super) fn copy_tag<'s>(
+        &'s self,
+        tag: &'s Tag,
+        digest: Digest,
+        depth: usize,
+    ) -> Work<'s, Result<(), TransferError>> {
         Box::pin(async move {
             let (of, reference) = (self.of, Reference::Tag(tag.clone()));
             let present = self.at_destination(&reference).await?;
@@ -305,11 +321,11 @@ impl Attempt<'_> {
         })
     }
 
-    fn verb(&self) -> &'static str {
+    pub(super) fn verb(&self) -> &'static str {
         if self.of.run.order.dry_run { "would copy" } else { "copied" }
     }
 
-    fn count(&self, depth: usize) -> Result<(), TransferError> {
+    pub(super) fn count(&self, depth: usize) -> Result<(), TransferError> {
         let mut seen = locked(&self.seen);
         seen.1 += 1;
         if depth > MAX_DEPTH || seen.1 > MAX_MANIFESTS {
@@ -320,7 +336,7 @@ impl Attempt<'_> {
     }
 
     /// Copies all that a manifest names, then the manifest. Returns it if it has to be entered in a referrers tag.
-    async fn copy_manifest(
+    pub(super) async fn copy_manifest(
         &self,
         digest: Digest,
         reference: &Reference,
@@ -354,54 +370,5 @@ impl Attempt<'_> {
             }
             Ok(())
         })
-    }
-
-    /// Copies what speaks about a manifest or its children, and what speaks about that.
-    fn copy_attachments(&self, subject: Digest, depth: usize) -> Work<'_, Result<(), TransferError>> {
-        Box::pin(async move {
-            if !locked(&self.seen).0.insert(subject) {
-                return Ok(());
-            }
-            self.count(depth)?;
-            let referrers = Box::pin(self.source_referrers(&subject)).await?;
-            if !referrers.is_empty() {
-                Box::pin(self.copy_referrers(subject, &referrers, depth + 1)).await?;
-            }
-            for suffix in SUFFIXES {
-                let Ok(tag) = format!("{}{suffix}", subject.to_string().replace(':', "-")).parse::<Tag>() else {
-                    continue;
-                };
-                if self.of.listed.get().is_none_or(|listed| listed.contains(&tag))
-                    && let Some(digest) = self.at_source(&Reference::Tag(tag.clone())).await?
-                {
-                    match self.copy_tag(&tag, digest, depth + 1).await {
-                        Ok(()) | Err(TransferError::CameFromThere) => {}
-                        Err(error) => return Err(error),
-                    }
-                }
-            }
-            let children = Box::pin(self.children_of(subject)).await?;
-            let mut work = Vec::new();
-            for digest in referrers.into_iter().chain(children) {
-                work.push(self.copy_attachments(digest, depth + 1));
-            }
-            side_by_side(TAGS_AT_ONCE, work).await
-        })
-    }
-
-    async fn copy_referrers(&self, subject: Digest, referrers: &[Digest], depth: usize) -> Result<(), TransferError> {
-        // Two tags of one image must not both change the list of its referrers.
-        let _alone = self.lock(Locked::ReferrersTag, subject).await;
-        let (present, origin) = (self.destination_referrers(&subject).await?, self.origin_to_send(None)?);
-        for digest in referrers {
-            if !present.contains(digest) {
-                let (reference, from) = (Reference::Digest(*digest), Provenance { origin: &origin, time: None });
-                if let Some(unlisted) = Box::pin(self.copy_manifest(*digest, &reference, from, depth)).await? {
-                    Box::pin(self.change_referrers_tag(&subject, *digest, Some(&unlisted))).await?;
-                }
-                self.of.note(&format!("{} {digest}, which refers to {subject}", self.verb()));
-            }
-        }
-        Ok(())
     }
 }

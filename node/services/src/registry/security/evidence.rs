@@ -12,6 +12,7 @@ use storage::meta::Page;
 use super::facts::GuardedRepository;
 use super::memo::Memo;
 use super::signatures::{CheckedManifest, envelopes_to_read};
+use crate::registry::attached::is_signature_type;
 use crate::registry::mirror::{MirrorError, MirroredManifest, ProxiedRepository};
 use crate::registry::{BlobError, InternalFault, ManifestError, ReadableBlob, Registry};
 
@@ -113,9 +114,7 @@ impl Registry {
         match self.mirror.referrers(place, subject).await {
             Ok(mut referrers) => {
                 // Signatures first: SBOMs and reports may be many.
-                let is_signature =
-                    |kind: &str| kind.contains("sigstore") || kind.contains("cosign") || kind.contains("notary");
-                referrers.sort_by_key(|it| !it.artifact_type.as_ref().is_some_and(|kind| is_signature(kind.as_str())));
+                referrers.sort_by_key(|it| !it.artifact_type.as_ref().is_some_and(is_signature_type));
                 references.extend(referrers.iter().take(MAX_FROM_UPSTREAM).map(|it| Reference::Digest(it.digest)));
             }
             Err(_) => is_whole = false,

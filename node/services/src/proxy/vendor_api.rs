@@ -1,0 +1,47 @@
+//! Single requests to a vendor's API on another host than the registry. No redirect is followed. No state.
+
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Method, StatusCode};
+
+use super::error::UpstreamError;
+use super::place::{RemoteOrigin, RemoteUrl};
+use super::pool::Question;
+use super::terms::{UpstreamCredentials, UpstreamTerms};
+use super::writing::bare;
+use super::{UpstreamClient, UpstreamSeams};
+
+/// The most bytes of an answer.
+const MAX_ANSWER: u64 = 64 * 1024;
+
+/// A client for one API host.
+pub(super) struct VendorApi(UpstreamClient);
+
+/// A `POST` with a body of this type.
+pub(super) fn post(content_type: &'static str, body: String) -> Question {
+    let mut question = Question { body: body.into(), ..bare(Method::POST) };
+    question.headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    question
+}
+
+impl VendorApi {
+    /// A client with the proxy, certificates and timeouts of `terms`, and without their login.
+    pub(super) async fn open(
+        origin: RemoteOrigin,
+        terms: &UpstreamTerms,
+        seams: &UpstreamSeams,
+    ) -> Result<Self, UpstreamError> {
+        let terms = UpstreamTerms { origin, credentials: UpstreamCredentials::Anonymous, ..terms.clone() };
+        let (scope, seams) = (&seams.scope, seams.clone());
+        let client = scope.run_blocking("read certificates", move || UpstreamClient::new(terms, seams)).await;
+        Ok(Self(client.map_err(|lost| UpstreamError::Terms(lost.to_string()))??))
+    }
+
+    /// The status and the body of the answer. 429 and the server's own failures are errors.
+    pub(super) async fn ask(&self, path: &str, question: &Question) -> Result<(StatusCode, Bytes), UpstreamError> {
+        let inner = &*self.0.0;
+        let place = RemoteUrl::new(inner.terms.origin.clone(), path.to_owned());
+        let answer = self.0.unless_failing(Box::pin(inner.pool.ask(&place, question)).await?)?;
+        Ok((answer.status(), Box::pin(answer.whole(MAX_ANSWER)).await?))
+    }
+}
