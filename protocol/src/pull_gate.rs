@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use crate::record::governed::{ExceptedRule, Finding, GateException, PullGate, ScanVerdict, Severity};
+use crate::record::governed::{ExceptedRule, Finding, GateException, PullGate, ScanGap, ScanVerdict, Severity};
 use crate::{Digest, Timestamp};
+
+/// The most gaps of a verdict that a gate looks at. Scanners write a total one first.
+const MAX_GAPS: usize = 8;
 
 /// What is known of the vulnerabilities of an image.
 #[derive(Clone, Copy, Debug)]
@@ -12,6 +15,8 @@ pub enum ScanKnowledge<'a> {
     NotScannable,
     /// No verdict counts.
     Unknown,
+    /// No verdict counts, and for this reason none is to be expected.
+    Unscannable(&'static str),
     /// A verdict, and the time of the newest database for which it holds.
     Known(&'a ScanVerdict, Timestamp),
 }
@@ -48,6 +53,10 @@ pub enum GateObjection {
     Unsigned,
     /// It has no verdict.
     Unscanned,
+    /// It has no verdict, and for this reason can't be scanned.
+    Unscannable(&'static str),
+    /// Its verdict leaves a part of it out.
+    Unjudged(ScanGap),
     /// Its verdict rests on a database of this time, which is too old.
     Outdated(Timestamp),
     /// It has findings; the example is the most severe.
@@ -62,7 +71,8 @@ impl GateObjection {
     pub const fn refuses(&self, gate: &PullGate) -> bool {
         match self {
             Self::Unreadable | Self::Unsigned | Self::Vulnerable(_) => true,
-            Self::Unscanned | Self::Outdated(_) => !gate.allow_unknown,
+            Self::Unscanned | Self::Unscannable(_) | Self::Outdated(_) => !gate.allow_unknown,
+            Self::Unjudged(gap) => gap.is_total && !gate.allow_unknown,
             Self::InGrace(..) => false,
         }
     }
@@ -100,17 +110,22 @@ pub fn objections(gate: &PullGate, facts: &ImageFacts<'_>, now: Timestamp) -> Ve
         found.push(GateObjection::Unsigned);
     }
     let Some(least) = gate.severity else { return found };
-    let unknown = match facts.scan {
-        ScanKnowledge::NotScannable => None,
-        ScanKnowledge::Unknown => Some(GateObjection::Unscanned),
+    let mut unknown = Vec::new();
+    match facts.scan {
+        ScanKnowledge::NotScannable => {}
+        ScanKnowledge::Unknown => unknown.push(GateObjection::Unscanned),
+        ScanKnowledge::Unscannable(why) => unknown.push(GateObjection::Unscannable(why)),
         // The findings of an old verdict still count: age must not turn a refusal into a warning.
         ScanKnowledge::Known(verdict, database) => {
             found.extend(objections_to_findings(gate, least, verdict, facts, now));
             let is_old = gate.max_age > 0 && now.since(database).as_secs() > gate.max_age;
-            is_old.then_some(GateObjection::Outdated(database))
+            unknown.extend(is_old.then_some(GateObjection::Outdated(database)));
+            unknown.extend(verdict.gaps.iter().take(MAX_GAPS).cloned().map(GateObjection::Unjudged));
         }
-    };
-    found.extend(unknown.filter(|_| !is_lifted(ExceptedRule::Unscanned)));
+    }
+    if !is_lifted(ExceptedRule::Unscanned) {
+        found.append(&mut unknown);
+    }
     found
 }
 
@@ -187,6 +202,8 @@ mod tests {
                 GateObjection::Unreadable => "unreadable".into(),
                 GateObjection::Unsigned => "unsigned".into(),
                 GateObjection::Unscanned => "unscanned".into(),
+                GateObjection::Unscannable(_) => "unscannable".into(),
+                GateObjection::Unjudged(gap) => gap.reason.clone(),
                 GateObjection::Outdated(_) => "outdated".into(),
                 GateObjection::Vulnerable(found) => format!("{}x{}", found.example.id, found.count),
                 GateObjection::InGrace(found, ends) => format!("{}@{}", found.example.id, ends.as_secs() / DAY),
@@ -202,6 +219,9 @@ mod tests {
         let known = ScanKnowledge::Known(&verdict, day(95));
         let from = |severity| PullGate { severity: Some(severity), ..PullGate::default() };
         let critical = from(Severity::Critical);
+        let gaps = [("fedora", true), ("jars", false)].map(|(it, is_total)| ScanGap { reason: it.into(), is_total });
+        let partial = ScanVerdict { gaps: gaps.into(), ..ScanVerdict::default() };
+        let partial = ScanKnowledge::Known(&partial, day(95));
         for (gate, scan, expected) in [
             (PullGate::default(), ScanKnowledge::Unknown, ""),
             (PullGate { unreadable: true, ..PullGate::default() }, known, "unreadable!"),
@@ -209,6 +229,9 @@ mod tests {
             (critical.clone(), ScanKnowledge::NotScannable, ""),
             (critical.clone(), ScanKnowledge::Unknown, "unscanned!"),
             (PullGate { allow_unknown: true, ..critical.clone() }, ScanKnowledge::Unknown, "unscanned"),
+            (critical.clone(), ScanKnowledge::Unscannable("encrypted"), "unscannable!"),
+            (critical.clone(), partial, "fedora! jars"),
+            (PullGate { allow_unknown: true, ..critical.clone() }, partial, "fedora jars"),
             (critical.clone(), known, "CVE-1x2!"),
             (from(Severity::Low), known, "CVE-1x43!"),
             (PullGate { fixable: true, ..from(Severity::High) }, known, "CVE-1x2!"),

@@ -1,5 +1,7 @@
 //! Scans with real Trivy and small databases: on one node, and shared between sites.
 
+mod compared;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -178,7 +180,7 @@ fn a_scan_ends_when_it_is_stopped_or_too_slow_and_is_made_up_for_after_kill_9() 
     assert_eq!(said(&node, &["scan", image, "--stop"])[0]["status"], "Stopped");
     wait::until("its event", SOON, || node.cli(&["events"]).stdout().contains("scan-stopped").then_some(()));
     wait::until("the end of the process", SOON, || (!process.exists()).then_some(()));
-    node.admin().send("POST", &format!("{ARTIFACTS}/1/scan/stop"), &[], b"").expect(400);
+    node.admin().send("POST", &format!("{ARTIFACTS}/1/scan/stop"), &[], b"").expect(202);
 
     node.admin()
         .post_json("/api/v2.0/system/scanAll/schedule", &json!({ "schedule": { "type": "Manual" } }))

@@ -19,8 +19,8 @@ pub fn with_trivy(setup: Setup) -> Setup {
     with_scanner(setup, &tools::require("trivy"))
 }
 
-/// Pushes `vulnerable`, `clean`, `debian`, `java`, `large`, `database` or `second-database` as `REPOSITORY:TAG`, and
-/// returns its digest. The name is part of an image's content.
+/// Pushes `vulnerable`, `clean`, `debian`, `testing`, `java`, `large`, `database` or `second-database` as
+/// `REPOSITORY:TAG`, and returns its digest. The name is part of an image's content.
 pub fn push(node: &TestNode, what: &str, name: &str) -> String {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("scanning/push");
     let arguments = [&node.registry().address(), what, name, name].map(str::to_owned);

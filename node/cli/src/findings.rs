@@ -3,15 +3,17 @@
 use clap::Args;
 use protocol::record::governed::Severity;
 use wire::Received;
-use wire::content::Artifact;
+use wire::content::{Artifact, NativeReportSummary};
 use wire::findings::{SecuritySummary, VulnerabilityItem};
 
 use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
+use super::plain::line;
 use super::transport::{API, artifact, image, segment};
 use super::typed::Field;
+use super::words::count;
 
 /// Findings asked for at a time.
 const PAGE: usize = 100;
@@ -69,12 +71,17 @@ fn term(text: &str) -> Result<String, &'static str> {
 impl Findings {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let node = session.connection()?;
-        let (mut terms, mut project) = (Vec::new(), self.project.as_deref());
+        let (mut terms, mut project, mut has_gaps) = (Vec::new(), self.project.as_deref(), false);
         if let Some(name) = &self.image {
-            let (repository, digest, percent) = scanned(&node, name)?;
-            if percent < 100 {
+            let (repository, digest, scan) = scanned(&node, name)?;
+            let percent = scan.complete_percent;
+            if percent < 100 && scan.scan_status == "Success" {
                 session.terminal.warn(&format!("only {percent}% of the images in this index are scanned"));
             }
+            for reason in &scan.not_judged {
+                session.terminal.warn(&format!("not fully judged: {}", line(reason)));
+            }
+            has_gaps = !scan.not_judged.is_empty();
             terms = vec![format!("repository_name={repository}"), format!("digest={digest}")];
             project = image(name)?.0.split('/').next();
         }
@@ -105,7 +112,13 @@ impl Findings {
         if unlisted > 0 {
             session.terminal.warn(&format!("{unlisted} more findings were not searched: only full reports list them"));
         }
-        if items.is_empty() { session.print("no findings", &items) } else { session.print_list(&COLUMNS, &items) }
+        if summary.not_judged_cnt > 0 && !has_gaps {
+            let images = count(summary.not_judged_cnt.unsigned_abs(), "image", "images");
+            session.terminal.warn(&format!("{images} could not be fully judged: `portolan findings IMAGE` says why"));
+            has_gaps = true;
+        }
+        let none = if has_gaps { "no findings in what could be judged" } else { "no findings" };
+        if items.is_empty() { session.print(none, &items) } else { session.print_list(&COLUMNS, &items) }
     }
 
     fn terms(&self) -> impl Iterator<Item = String> {
@@ -120,18 +133,17 @@ impl Findings {
     }
 }
 
-/// The repository and digest of an image, and how many percent of it are scanned. An empty list must not pass for clean.
-fn scanned(node: &Connection, name: &str) -> Result<(String, String, i64), Failure> {
+/// The repository, digest and scan of an image. An empty list must not pass for clean.
+fn scanned(node: &Connection, name: &str) -> Result<(String, String, NativeReportSummary), Failure> {
     let found: Received<Artifact> = node.read(&format!("{}?with_scan_overview=true", artifact(name)?))?;
     let overview = found.scan_overview.iter().flat_map(|all| all.values()).next();
     match overview {
-        Some(scan) if scan.summary.is_some() => {
-            Ok((found.repository_name.clone(), found.digest.clone(), scan.complete_percent))
+        Some(scan) if scan.summary.is_some() => Ok((found.repository_name.clone(), found.digest.clone(), scan.clone())),
+        Some(scan) => {
+            let reasons: String = scan.not_judged.iter().map(|reason| format!("; {}", line(reason))).collect();
+            let message = format!("{name} has no verdict: its scan is in the state {}{reasons}", scan.scan_status);
+            Err(Failure::new(Code::Refused, message))
         }
-        Some(scan) => Err(Failure::new(
-            Code::Refused,
-            format!("{name} has no verdict: its scan is in the state {}", scan.scan_status),
-        )),
         None => {
             Err(Failure::new(Code::Refused, format!("{name} has not been scanned"))
                 .next(format!("portolan scan {name}")))

@@ -134,7 +134,7 @@ fn scans_text(scans: &[ImageScan]) -> String {
             };
             let found: Vec<_> = Severity::ALL.iter().rev().filter_map(of).collect();
             let found = if found.is_empty() {
-                "none".into()
+                if verdict.not_judged.is_empty() { "none" } else { "unknown" }.into()
             } else {
                 format!("{}; {} fixable", found.join(", "), verdict.fixable)
             };
@@ -143,10 +143,12 @@ fn scans_text(scans: &[ImageScan]) -> String {
         row.resize(6, String::new());
         row
     };
-    let errors =
-        scans.iter().filter_map(|scan| Some(format!("{}: {}\n", line(&short(scan)), line(scan.error.as_ref()?))));
+    let notes = scans.iter().flat_map(|scan| {
+        let gaps = scan.verdict.iter().flat_map(|it| &it.not_judged).map(|why| format!("not fully judged: {why}"));
+        scan.error.clone().into_iter().chain(gaps).map(move |note| format!("{}: {}\n", line(&short(scan)), line(&note)))
+    });
     let rows: Vec<_> = scans.iter().map(row).collect();
-    table(&["IMAGE", "PLATFORM", "SCAN", "FINDINGS", "SITE", "DATABASE"], &rows) + &errors.collect::<String>()
+    table(&["IMAGE", "PLATFORM", "SCAN", "FINDINGS", "SITE", "DATABASE"], &rows) + &notes.collect::<String>()
 }
 
 /// What `doctor` and `status` say about scanning; nothing where nobody asks for it.

@@ -85,6 +85,7 @@ impl ScanReport {
             database: Timestamp(0),
             generated: read_time(&generated_at.unwrap_or_default()),
             findings: vulnerabilities.into_iter().flatten().map(Item::into_finding).collect(),
+            gaps: Vec::new(),
         })
     }
 
@@ -112,12 +113,16 @@ impl ScanReport {
                 "vendor_attributes": of_vendors,
             })
         };
-        json!({
+        let mut report = json!({
             "generated_at": write_time(self.generated),
             "scanner": self.scanner,
             "severity": Self::harbor_severity(self.severity()),
             "vulnerabilities": self.findings.iter().map(item).collect::<Vec<_>>(),
-        })
+        });
+        if !self.gaps.is_empty() {
+            report["not_judged"] = self.gaps.iter().map(|gap| gap.reason.as_str()).collect();
+        }
+        report
     }
 }
 

@@ -4,6 +4,7 @@
 
 mod database;
 mod folder;
+mod gaps;
 mod harbor;
 mod layout;
 mod process;
@@ -21,5 +22,5 @@ pub use report::{
     Cvss, REPORT_MEDIA_TYPE, ReportError, ReportedFinding, ScanReport, ScannerName, read_time, write_time,
 };
 pub use sbom::{CYCLONEDX_MEDIA_TYPE, packages_digest};
-pub use trivy::{MAX_DOCUMENT, Trivy, TrivyRun};
+pub use trivy::{MAX_DOCUMENT, Trivy, TrivyResult, TrivyRun};
 pub use trivy_report::{attested_findings, vuln_predicate};

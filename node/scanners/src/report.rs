@@ -1,7 +1,7 @@
 //! The result of a scan, whichever scanner made it. No state.
 
 use protocol::Timestamp;
-use protocol::record::governed::{Finding, Severity};
+use protocol::record::governed::{Finding, ScanGap, Severity};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -87,13 +87,15 @@ pub struct ScanReport {
     pub generated: Timestamp,
     /// The findings, in no order.
     pub findings: Vec<ReportedFinding>,
+    /// The parts of the image that were not judged.
+    pub gaps: Vec<ScanGap>,
 }
 
 impl ScanReport {
-    /// The worst severity; `None` if nothing was found.
+    /// The worst severity; `None` only for a clean image. Without findings, a gap makes it unknown.
     #[must_use]
     pub fn severity(&self) -> Option<Severity> {
-        self.findings.iter().map(|finding| finding.severity).max()
+        self.findings.iter().map(|finding| finding.severity).chain(self.gaps.first().map(|_| Severity::Unknown)).max()
     }
 
     /// The findings as a verdict holds them, all first seen at this time.

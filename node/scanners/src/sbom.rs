@@ -1,79 +1,129 @@
-//! What is added to Trivy's SBOM, and taken out of it before it is matched. No state.
+//! Additions to Trivy's SBOM, so that `trivy sbom` finds later what `trivy image` would. No state.
 //!
-//! `trivy image` does not match packages of third-party repositories against their distribution's advisories. `trivy sbom`
-//! does, because the SBOM does not say where a package is from. So the SBOM gets a property that says it.
+//! CycloneDX does not say which packages are from third parties, which release's advisories apply, or which Java archives
+//! were skipped. So the SBOM gets properties that say it, and they are applied before each match.
 
 use std::collections::BTreeSet;
 
 use protocol::Digest;
-use serde::Deserialize;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::ReportError;
+use crate::gaps::{Distribution, LoggedFacts};
 
 /// The media type of the SBOM.
 pub const CYCLONEDX_MEDIA_TYPE: &str = "application/vnd.cyclonedx+json";
 
+/// The prefix of the added properties.
+const OWN: &str = "portolan:";
 const CLASS: &str = "portolan:repository-class";
 const THIRD_PARTY: &str = "third-party";
+const RELEASE: &str = "portolan:advisory-release";
+const SKIPPED: &str = "portolan:skipped-java-archives";
 
-fn mentions(document: &[u8], text: &str) -> bool {
-    std::str::from_utf8(document).is_ok_and(|document| document.contains(text))
+/// Facts about an image that its CycloneDX form lacks.
+#[derive(Debug, Default)]
+pub(crate) struct ImageExtras {
+    /// The package URLs of packages from third parties.
+    third_parties: BTreeSet<String>,
+    /// The release whose advisories apply, if that is not the image's own.
+    release: Option<String>,
 }
 
-/// Whether the SBOM has packages of the kinds whose repositories Trivy tells apart.
-pub(crate) fn may_have_third_parties(sbom: &[u8]) -> bool {
-    mentions(sbom, "\"pkg:deb/") || mentions(sbom, "\"pkg:rpm/")
+fn items(list: Option<&mut Value>) -> impl Iterator<Item = &mut Value> {
+    list.and_then(Value::as_array_mut).into_iter().flatten()
 }
 
-/// The package URLs of the packages from third parties in Trivy's list of an image's packages.
-pub(crate) fn third_parties(listing: &[u8]) -> Result<BTreeSet<String>, ReportError> {
-    #[derive(Default, Deserialize)]
-    #[serde(default, rename_all = "PascalCase")]
-    struct Node {
-        results: Vec<Node>,
-        packages: Vec<Node>,
-        identifier: Value,
-        repository: Value,
+fn property<'a>(component: &'a Value, name: &str) -> Option<&'a str> {
+    component["properties"].as_array()?.iter().find(|property| property["name"] == name)?["value"].as_str()
+}
+
+fn add_property(component: &mut Value, name: &str, value: &str) {
+    let all = component.as_object_mut().map(|fields| fields.entry("properties").or_insert_with(|| json!([])));
+    if let Some(all) = all.and_then(Value::as_array_mut) {
+        all.push(json!({ "name": name, "value": value }));
     }
-    let packages = serde_json::from_slice::<Node>(listing)?.results.into_iter().flat_map(|target| target.packages);
-    let foreign = packages.filter(|package| package.repository["Class"] == THIRD_PARTY);
-    Ok(foreign.filter_map(|package| package.identifier["PURL"].as_str().map(str::to_owned)).collect())
 }
 
-/// Names the image in the SBOM, and marks the packages from third parties.
-pub(crate) fn complete(sbom: &[u8], image: &str, third_parties: &BTreeSet<String>) -> Result<Vec<u8>, ReportError> {
+/// Reads the extras from the report of `trivy image`. Returns the report too, named after the image and without its packages.
+pub(crate) fn take_extras(
+    report: &[u8],
+    image: &str,
+    logged: &LoggedFacts,
+) -> Result<(ImageExtras, Vec<u8>), ReportError> {
+    let mut report: Value = serde_json::from_slice(report)?;
+    let release = Distribution::deserialize(&report["Metadata"]["OS"]).unwrap_or_default().advisory_release(logged);
+    let mut third_parties = BTreeSet::new();
+    for target in items(report.get_mut("Results")).filter_map(Value::as_object_mut) {
+        let mut packages = target.remove("Packages");
+        let foreign = items(packages.as_mut()).filter(|package| package["Repository"]["Class"] == THIRD_PARTY);
+        third_parties.extend(foreign.filter_map(|package| package["Identifier"]["PURL"].as_str().map(str::to_owned)));
+    }
+    if let Some(name) = report.get_mut("ArtifactName") {
+        *name = image.into();
+    }
+    Ok((ImageExtras { third_parties, release }, serde_json::to_vec(&report)?))
+}
+
+/// Names the image in the SBOM and adds the extras. `archives` are the Java archives that no index was asked about.
+/// Returns the SBOM, and the number of those archives in which no package was recognised.
+pub(crate) fn complete(
+    sbom: &[u8],
+    image: &str,
+    extras: &ImageExtras,
+    mut archives: BTreeSet<String>,
+) -> Result<(Vec<u8>, usize), ReportError> {
     let mut sbom: Value = serde_json::from_slice(sbom)?;
-    let name = sbom.pointer_mut("/metadata/component/name");
-    *name.ok_or_else(|| ReportError("the SBOM describes no image".into()))? = image.into();
-    for component in sbom.get_mut("components").and_then(Value::as_array_mut).into_iter().flatten() {
-        if component["purl"].as_str().is_some_and(|purl| third_parties.contains(purl))
-            && let Some(properties) = component.get_mut("properties").and_then(Value::as_array_mut)
-        {
-            properties.push(json!({ "name": CLASS, "value": THIRD_PARTY }));
+    for component in items(sbom.get_mut("components")) {
+        if let Some(file) = property(component, "aquasecurity:trivy:FilePath").and_then(|it| it.rsplit('/').next()) {
+            archives.remove(file);
+        }
+        if component["purl"].as_str().is_some_and(|purl| extras.third_parties.contains(purl)) {
+            add_property(component, CLASS, THIRD_PARTY);
+        }
+        if let Some(release) = extras.release.as_ref().filter(|_| component["type"] == "operating-system") {
+            add_property(component, RELEASE, release);
+        }
+        // Alpine's packages get no URL if only `/etc/apk/repositories` names the release, and `trivy sbom` then skips them.
+        if component["purl"].is_null() && property(component, "aquasecurity:trivy:PkgType") == Some("alpine") {
+            let [name, version] = ["name", "version"].map(|field| component[field].as_str().unwrap_or_default());
+            component["purl"] = format!("pkg:apk/alpine/{name}@{version}").into();
         }
     }
-    Ok(serde_json::to_vec(&sbom)?)
+    let root = sbom.pointer_mut("/metadata/component").filter(|root| root.is_object());
+    let root = root.ok_or_else(|| ReportError("the SBOM describes no image".into()))?;
+    root["name"] = image.into();
+    if !archives.is_empty() {
+        add_property(root, SKIPPED, &archives.len().to_string());
+    }
+    Ok((serde_json::to_vec(&sbom)?, archives.len()))
 }
 
-/// The SBOM without the packages from third parties.
-pub(crate) fn for_matching(sbom: Vec<u8>) -> Result<Vec<u8>, ReportError> {
-    if !mentions(&sbom, CLASS) {
-        return Ok(sbom);
+/// Applies the added properties. Returns the SBOM to match, and the number of skipped Java archives.
+pub(crate) fn for_matching(sbom: Vec<u8>) -> Result<(Vec<u8>, usize), ReportError> {
+    if !std::str::from_utf8(&sbom).is_ok_and(|text| text.contains(OWN)) {
+        return Ok((sbom, 0));
     }
     let mut sbom: Value = serde_json::from_slice(&sbom)?;
-    let is_mark = |property: &Value| property["name"] == CLASS && property["value"] == THIRD_PARTY;
+    let skipped = property(&sbom["metadata"]["component"], SKIPPED).and_then(|count| count.parse().ok());
     if let Some(components) = sbom.get_mut("components").and_then(Value::as_array_mut) {
-        components.retain(|component| !component["properties"].as_array().is_some_and(|all| all.iter().any(is_mark)));
+        components.retain(|component| property(component, CLASS) != Some(THIRD_PARTY));
+        for component in components {
+            if let Some(release) = property(component, RELEASE).map(str::to_owned) {
+                component["version"] = release.into();
+            }
+        }
     }
-    Ok(serde_json::to_vec(&sbom)?)
+    Ok((serde_json::to_vec(&sbom)?, skipped.unwrap_or(0)))
 }
 
-/// A digest of the package URLs in an SBOM, CycloneDX or SPDX. Two SBOMs of one image differ in their dates and ids; this
-/// says whether they differ in more.
+/// A digest of the package URLs and the added properties in an SBOM, CycloneDX or SPDX. Two SBOMs of one image differ in
+/// their dates and ids; this says whether they differ in more.
 #[must_use]
 pub fn packages_digest(sbom: &[u8]) -> Digest {
     let texts = sbom.split(|byte| *byte == b'"');
-    let packages: BTreeSet<_> = texts.filter(|text| text.starts_with(b"pkg:")).collect();
+    let packages: BTreeSet<_> =
+        texts.filter(|text| text.starts_with(b"pkg:") || text.starts_with(OWN.as_bytes())).collect();
     Digest::sha256(&Vec::from_iter(packages).join(&b'\n'))
 }

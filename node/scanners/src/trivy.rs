@@ -1,15 +1,19 @@
 //! Trivy as a child process. It reads an image or an SBOM from a private folder, and is told to use no network.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::io::Read as _;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::sync::PoisonError;
 use std::time::Duration;
+
+use ground::cost::Mutex;
 
 use crate::database::METADATA;
 use crate::folder::create_private;
+use crate::gaps::LoggedFacts;
 use crate::layout::LAYOUT;
+use crate::sbom::ImageExtras;
 use crate::{
     DatabaseKind, ImageLayout, ProcessBounds, ScanReport, ScannerFolder, TrivyDatabase, TrivyError, WorkFolder,
     process, sbom,
@@ -17,6 +21,12 @@ use crate::{
 
 /// The largest SBOM or report, in bytes.
 pub const MAX_DOCUMENT: u64 = 64 << 20;
+
+/// The oldest Trivy that is used. Earlier SBOMs lack Red Hat's content sets, so matching them would lose findings.
+const LEAST_VERSION: (u32, u32) = (0, 68);
+
+/// The most lines of one process that go into the log of a scan.
+const LOG_LINES: usize = 25;
 
 /// Without these, Trivy downloads databases, asks Maven Central, looks for updates and reports its use.
 const OFFLINE: [&str; 5] =
@@ -51,6 +61,21 @@ pub struct TrivyRun<'a> {
     pub log: &'a (dyn Fn(&str) + Send + Sync),
 }
 
+/// The outcome of a match.
+#[derive(Debug)]
+pub struct TrivyResult {
+    /// The findings and gaps.
+    pub report: ScanReport,
+    /// Trivy's own report.
+    pub original: Vec<u8>,
+}
+
+/// Returns true for a release before [`LEAST_VERSION`]. A build from source has no number.
+fn is_too_old(version: &str) -> bool {
+    let mut numbers = version.trim_start_matches('v').split('.').map(|number| number.parse().ok());
+    numbers.next().flatten().zip(numbers.next().flatten()).is_some_and(|release: (u32, u32)| release < LEAST_VERSION)
+}
+
 /// The file of a program that is named by a path, or by a name on `PATH`.
 fn locate(name: &str) -> Option<PathBuf> {
     if name.contains('/') {
@@ -71,32 +96,43 @@ impl Trivy {
     /// Finds the program and asks for its version. `None`: it is not installed.
     ///
     /// # Errors
-    /// [`TrivyError`]: it does not work.
+    /// [`TrivyError`]: it does not work, or is too old.
     pub async fn find(name: &str, folder: &ScannerFolder) -> Result<Option<Self>, TrivyError> {
         let Some(program) = locate(name) else { return Ok(None) };
         let bounds = ProcessBounds { time: Duration::from_secs(120), memory: 1 << 30, disk: 1 << 20 };
         let printed = process::run(&program, &["--version"], &folder.work().await?, bounds, &|_| {}).await?;
         let version = printed.iter().find_map(|line| line.strip_prefix("Version: "));
         let version = version.ok_or_else(|| TrivyError::Failed("`--version` names no version".into()))?;
-        Ok(Some(Self { version: version.chars().take(64).collect(), program, folder: folder.clone() }))
+        let version: String = version.chars().take(64).collect();
+        if is_too_old(&version) {
+            let (major, minor) = LEAST_VERSION;
+            let why = format!("version {version} is too old: install {major}.{minor} or newer");
+            return Err(TrivyError::Start(std::io::Error::other(why)));
+        }
+        Ok(Some(Self { version, program, folder: folder.clone() }))
     }
 
-    /// Runs a command and returns the document that it wrote.
-    async fn produce(&self, command: &[&str], work: &WorkFolder, run: TrivyRun<'_>) -> Result<Vec<u8>, TrivyError> {
+    /// Runs a command. Returns the document that it wrote, and the facts in its log.
+    async fn produce(
+        &self,
+        command: &[&str],
+        work: &WorkFolder,
+        run: TrivyRun<'_>,
+    ) -> Result<(Vec<u8>, LoggedFacts), TrivyError> {
         // Trivy's own limit is five minutes. This one ends it if the node was killed.
         let time = format!("{}s", run.bounds.time.as_secs().saturating_add(5));
-        let usual = [
-            "--cache-dir",
-            CACHE,
-            "--cache-backend",
-            "memory",
-            "--no-progress",
-            "--timeout",
-            &time,
-            "--output",
-            OUTPUT,
-        ];
-        process::run(&self.program, &[command, &OFFLINE, &usual].concat(), work, run.bounds, run.log).await?;
+        let usual = ["--cache-dir", CACHE, "--no-progress", "--timeout", &time, "--output", OUTPUT];
+        let heard = Mutex::new((LoggedFacts::default(), 0));
+        let log = |line: &str| {
+            let mut heard = heard.lock().unwrap_or_else(PoisonError::into_inner);
+            heard.0.note(line);
+            if !line.contains(" DEBUG ") && heard.1 < LOG_LINES {
+                heard.1 += 1;
+                (run.log)(line);
+            }
+        };
+        process::run(&self.program, &[command, &OFFLINE, &usual].concat(), work, run.bounds, &log).await?;
+        let logged = std::mem::take(&mut heard.lock().unwrap_or_else(PoisonError::into_inner).0);
         let path = work.path.join(OUTPUT);
         let read = move || {
             let mut document = Vec::new();
@@ -104,45 +140,57 @@ impl Trivy {
             fs::remove_file(path)?;
             if document.len() as u64 > MAX_DOCUMENT { Err(TrivyError::TooLarge) } else { Ok(document) }
         };
-        self.folder.blocking(read).await
+        Ok((self.folder.blocking(read).await?, logged))
     }
 
-    /// Lists the packages of an image in CycloneDX, under the name `image`. No vulnerability database is needed.
+    /// Lists the packages of an image in CycloneDX, under the name `image`. With a database it also returns the findings of
+    /// `trivy image`; only then is the SBOM fit for [`Self::match_sbom`].
     ///
     /// # Errors
     /// [`TrivyError`].
-    pub async fn extract(
+    pub async fn scan_image(
         &self,
-        layout: ImageLayout,
-        image: String,
+        (layout, image): (ImageLayout, String),
+        database: Option<&TrivyDatabase>,
         java_index: Option<&TrivyDatabase>,
         run: TrivyRun<'_>,
-    ) -> Result<Vec<u8>, TrivyError> {
-        let (work, java_index) = (layout.0.path.clone(), java_index.map(|index| index.path.clone()));
+    ) -> Result<(Vec<u8>, Option<TrivyResult>), TrivyError> {
+        let (work, lacks_index) = (layout.0.path.clone(), java_index.is_none());
+        let [advisories, java_index] = [database, java_index].map(|it| it.map(|it| it.path.clone()));
         let prepare = move || {
             let (kind, empty) = (DatabaseKind::JavaIndex, work.join("empty-index"));
             create_private(&empty)?;
             fs::write(empty.join(kind.file()), EMPTY_JAVA_INDEX)?;
             fs::write(empty.join(METADATA), r#"{"Version":1}"#)?;
+            advisories.map(|path| offer(&work, DatabaseKind::Vulnerabilities, &path)).transpose()?;
             Ok(offer(&work, kind, &java_index.unwrap_or(empty))?)
         };
         self.folder.blocking(prepare).await?;
-        let read = ["image", "--input", LAYOUT, "--parallel", "2"];
-        let sbom = self.produce(&[&read[..], &["--format", "cyclonedx"]].concat(), &layout.0, run).await?;
-        let mut listing = None;
-        if sbom::may_have_third_parties(&sbom) {
-            // Only this form says where packages are from, and only this scanner writes it without a database.
-            let list = ["--format", "json", "--list-all-pkgs", "--pkg-types", "os", "--scanners", "license", "--quiet"];
-            listing = Some(self.produce(&[&read[..], &list].concat(), &layout.0, run).await?);
+        // The second command finds the layers analysed in the cache.
+        let read = ["image", "--input", LAYOUT, "--parallel", "2", "--cache-backend", "fs"];
+        // Only the debug log names the Java archives that were skipped. One that an index does not know is the image's own.
+        let debug: &[&str] = if lacks_index { &["--debug"] } else { &[] };
+        let list = [&read[..], &["--format", "cyclonedx"], debug].concat();
+        let (sbom, LoggedFacts { archives, .. }) = self.produce(&list, &layout.0, run).await?;
+        let mut matched = None;
+        if let Some(database) = database {
+            let find = [&read[..], &["--scanners", "vuln", "--format", "json", "--list-all-pkgs"]].concat();
+            matched = Some((self.produce(&find, &layout.0, run).await?, database.made));
         }
+        let version = self.version.clone();
         let complete = move || {
-            let third_parties = listing.map_or_else(|| Ok(BTreeSet::new()), |listing| sbom::third_parties(&listing))?;
-            Ok(sbom::complete(&sbom, &image, &third_parties)?)
+            let Some(((report, logged), made)) = matched else {
+                return Ok((sbom::complete(&sbom, &image, &ImageExtras::default(), archives)?.0, None));
+            };
+            let (extras, original) = sbom::take_extras(&report, &image, &logged)?;
+            let (sbom, skipped) = sbom::complete(&sbom, &image, &extras, archives)?;
+            let report = ScanReport::from_trivy(&original, (&version, made), &logged, skipped)?;
+            Ok((sbom, Some(TrivyResult { report, original })))
         };
         self.folder.blocking(complete).await
     }
 
-    /// Matches an SBOM against a database. Returns the findings, and Trivy's own report.
+    /// Matches an SBOM against a database.
     ///
     /// # Errors
     /// [`TrivyError`].
@@ -151,18 +199,24 @@ impl Trivy {
         sbom: Vec<u8>,
         database: &TrivyDatabase,
         run: TrivyRun<'_>,
-    ) -> Result<(ScanReport, Vec<u8>), TrivyError> {
+    ) -> Result<TrivyResult, TrivyError> {
         let work = self.folder.work().await?;
         let (path, advisories) = (work.path.clone(), database.path.clone());
         let prepare = move || {
-            fs::write(path.join("sbom.json"), sbom::for_matching(sbom)?)?;
-            Ok(offer(&path, DatabaseKind::Vulnerabilities, &advisories)?)
+            let (sbom, skipped) = sbom::for_matching(sbom)?;
+            fs::write(path.join("sbom.json"), sbom)?;
+            offer(&path, DatabaseKind::Vulnerabilities, &advisories)?;
+            Ok(skipped)
         };
-        self.folder.blocking(prepare).await?;
+        let skipped = self.folder.blocking(prepare).await?;
         let command = ["sbom", "sbom.json", "--scanners", "vuln", "--format", "json", "--list-all-pkgs=false"];
-        let own = self.produce(&command, &work, run).await?;
+        let (original, logged) = self.produce(&command, &work, run).await?;
         let (version, made) = (self.version.clone(), database.made);
-        self.folder.blocking(move || Ok((ScanReport::from_trivy(&own, &version, made)?, own))).await
+        let read = move || {
+            let report = ScanReport::from_trivy(&original, (&version, made), &logged, skipped)?;
+            Ok(TrivyResult { report, original })
+        };
+        self.folder.blocking(read).await
     }
 
     /// Checks that this Trivy can open a database.
@@ -171,5 +225,19 @@ impl Trivy {
     /// [`TrivyError`].
     pub async fn try_database(&self, database: &TrivyDatabase, bounds: ProcessBounds) -> Result<(), TrivyError> {
         self.match_sbom(EMPTY_SBOM.into(), database, TrivyRun { bounds, log: &|_| {} }).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn releases_before_the_least_version_are_refused() {
+        for (version, is_old) in
+            [("0.67.2", true), ("v0.9.0", true), ("0.68.0", false), ("1.0.0", false), ("dev", false)]
+        {
+            assert_eq!(is_too_old(version), is_old, "{version}");
+        }
     }
 }

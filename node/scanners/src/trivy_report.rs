@@ -7,6 +7,7 @@ use protocol::record::governed::Severity;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::gaps::{Distribution, LoggedFacts, gaps};
 use crate::report::{Cvss, ReportError, ReportedFinding, ScanReport, ScannerName, read_time, write_time};
 
 /// The only version of the report that Trivy has written since 2021.
@@ -19,12 +20,21 @@ const MAX_LINKS: usize = 5;
 struct Report {
     schema_version: u32,
     created_at: Option<String>,
+    #[serde(default)]
+    metadata: Metadata,
     results: Option<Vec<Target>>,
+}
+
+#[derive(Default, Deserialize)]
+struct Metadata {
+    #[serde(default, rename = "OS")]
+    system: Distribution,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Target {
+    class: Option<String>,
     vulnerabilities: Option<Vec<Item>>,
 }
 
@@ -92,16 +102,25 @@ impl Item {
 }
 
 impl Report {
-    fn into_neutral(self, version: &str, database: Timestamp) -> Result<ScanReport, ReportError> {
+    fn into_neutral(
+        self,
+        (version, database): (&str, Timestamp),
+        logged: &LoggedFacts,
+        archives: usize,
+    ) -> Result<ScanReport, ReportError> {
         if self.schema_version != SCHEMA {
             return Err(ReportError(format!("it has schema version {}, not {SCHEMA}", self.schema_version)));
         }
+        let of_system = self.results.iter().flatten().find(|target| target.class.as_deref() == Some("os-pkgs"));
+        let found = of_system.map(|target| target.vulnerabilities.as_ref().map_or(0, Vec::len));
+        let gaps = gaps((&self.metadata.system, found), logged, archives);
         let items = self.results.into_iter().flatten().flat_map(|target| target.vulnerabilities).flatten();
         Ok(ScanReport {
             scanner: ScannerName::trivy(version),
             database,
             generated: read_time(&self.created_at.unwrap_or_default()),
             findings: items.map(Item::into_finding).collect(),
+            gaps,
         })
     }
 }
@@ -115,12 +134,15 @@ impl ScannerName {
 }
 
 impl ScanReport {
-    /// Reads what `trivy --format json` wrote in this version and with the database of this time.
-    ///
-    /// # Errors
-    /// [`ReportError`].
-    pub fn from_trivy(bytes: &[u8], version: &str, database: Timestamp) -> Result<Self, ReportError> {
-        serde_json::from_slice::<Report>(bytes)?.into_neutral(version, database)
+    /// Reads what `trivy --format json` wrote in this version and with the database of this time. `archives` counts the
+    /// Java archives that it skipped.
+    pub(crate) fn from_trivy(
+        bytes: &[u8],
+        made_with: (&str, Timestamp),
+        logged: &LoggedFacts,
+        archives: usize,
+    ) -> Result<Self, ReportError> {
+        serde_json::from_slice::<Report>(bytes)?.into_neutral(made_with, logged, archives)
     }
 
     /// The findings in the form of Trivy's report.
@@ -150,8 +172,8 @@ pub fn attested_findings(predicate: &Value) -> Option<ScanReport> {
     let scanner = predicate.get("scanner")?;
     let time = |value: &Value| read_time(value.as_str().unwrap_or_default());
     let report = Report::deserialize(scanner.get("result")?).ok()?;
-    let report =
-        report.into_neutral(scanner["version"].as_str().unwrap_or_default(), time(&scanner["db"]["version"])).ok()?;
+    let made_with = (scanner["version"].as_str().unwrap_or_default(), time(&scanner["db"]["version"]));
+    let report = report.into_neutral(made_with, &LoggedFacts::default(), 0).ok()?;
     let finished = time(&predicate["metadata"]["scanFinishedOn"]);
     Some(ScanReport { generated: if finished.0 > 0 { finished } else { report.generated }, ..report })
 }
@@ -186,11 +208,21 @@ mod tests {
             "SeveritySource": "redhat", "CVSS": { "nvd": { "V3Score": 5.0 }, "redhat": { "V3Score": 9.8 } },
         }] }] });
         let own = own.to_string();
-        let report = ScanReport::from_trivy(own.as_bytes(), "0.70.0", Timestamp(86_400_000)).unwrap();
+        let made_with = ("0.70.0", Timestamp(86_400_000));
+        let report = ScanReport::from_trivy(own.as_bytes(), made_with, &LoggedFacts::default(), 0).unwrap();
         assert_eq!((report.severity(), report.findings[0].cvss.score_v3), (Some(Severity::Critical), Some(9.8)));
         for inside in [Some(own.as_bytes()), None] {
             assert_eq!(attested_findings(&vuln_predicate("a/b", &report, inside)).unwrap(), report);
         }
+    }
+
+    #[test]
+    fn an_attested_scan_of_a_distribution_without_advisories_is_not_clean() {
+        let metadata = json!({ "OS": { "Family": "fedora", "Name": "42" } });
+        let report =
+            attested_findings(&json!({ "scanner": { "result": { "SchemaVersion": 2, "Metadata": metadata } } }));
+        let report = report.unwrap();
+        assert_eq!((report.severity(), report.gaps[0].is_total), (Some(Severity::Unknown), true));
     }
 
     #[test]

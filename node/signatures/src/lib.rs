@@ -28,7 +28,7 @@ pub use outcome::{Claim, Rejection, RejectionKind, Verified};
 use signer::Trusted;
 pub use signer::{Signer, SignerError, kind_of_material};
 pub use statement::{VULN_PREDICATE, is_verdict_predicate, is_vex_predicate};
-pub use vex::{VexDismissal, vex_dismissals};
+pub use vex::{VexDismissal, VexPackage, vex_dismissals};
 
 /// The largest envelope that is read, in bytes. Attestations hold whole scan reports.
 pub const MAX_ENVELOPE: u64 = 8 << 20;

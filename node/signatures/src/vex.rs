@@ -14,7 +14,7 @@ const MAX_STATEMENTS: usize = 10_000;
 const MAX_NAMES: usize = 32;
 /// Packages past this number are not dismissed.
 const MAX_PACKAGES: usize = 256;
-/// Longer names of vulnerabilities and packages are not dismissed.
+/// Longer names and versions are not dismissed.
 const MAX_NAME: usize = 256;
 /// Dismissals past this many bytes are left out. Each alias repeats the packages, so they can far exceed the document.
 const MAX_DISMISSED: usize = 256 << 10;
@@ -24,8 +24,33 @@ const MAX_DISMISSED: usize = 256 << 10;
 pub struct VexDismissal {
     /// Its id or one of its aliases.
     pub vulnerability: String,
-    /// The packages for which this holds, named as scanners name them. Empty: the whole image.
-    pub packages: Vec<String>,
+    /// The packages for which this holds. Empty: the whole image.
+    pub packages: Vec<VexPackage>,
+}
+
+/// A package that a statement names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VexPackage {
+    /// Its name, as scanners write it.
+    pub name: String,
+    /// Its version without an epoch. Empty: all versions.
+    pub version: String,
+}
+
+impl VexDismissal {
+    /// Returns true if it holds for an installed package.
+    #[must_use]
+    pub fn covers(&self, name: &str, version: &str) -> bool {
+        let is_it =
+            |it: &VexPackage| it.name == name && (it.version.is_empty() || it.version == without_epoch(version));
+        self.packages.is_empty() || self.packages.iter().any(is_it)
+    }
+}
+
+/// Removes the epoch of a Debian or RPM version. Scanners print it in front, and package URLs mostly have it as a qualifier.
+fn without_epoch(version: &str) -> &str {
+    let parts = version.split_once(':');
+    parts.filter(|(epoch, rest)| epoch.parse::<u32>().is_ok() && !rest.is_empty()).map_or(version, |(_, rest)| rest)
 }
 
 /// What a statement is about, within the image.
@@ -56,14 +81,20 @@ impl Standing {
     }
 
     /// The packages of a dismissal. "All but one" cannot be expressed, and falls back to those that are named.
-    fn dismissed(&self) -> Option<Vec<String>> {
+    fn dismissed(&self) -> Option<Vec<VexPackage>> {
         let clear = |versions: &BTreeMap<String, bool>| versions.values().all(|dismissed| *dismissed);
         if self.image && self.packages.values().all(clear) {
             return Some(Vec::new());
         }
-        let named = self.packages.iter().filter(|(name, versions)| is_name(name) && clear(versions));
-        Some(named.map(|(name, _)| name.clone()).take(MAX_PACKAGES).collect())
-            .filter(|names: &Vec<_>| !names.is_empty())
+        let named = self.packages.iter().filter(|(name, _)| is_name(name)).flat_map(|(name, versions)| {
+            let is_clear = clear(versions);
+            let holds = move |(version, dismissed): &(&String, &bool)| {
+                if version.is_empty() { is_clear } else { **dismissed && is_name(version) }
+            };
+            let package = move |(version, _): (&String, _)| VexPackage { name: name.clone(), version: version.clone() };
+            versions.iter().filter(holds).map(package)
+        });
+        Some(named.take(MAX_PACKAGES).collect()).filter(|packages: &Vec<_>| !packages.is_empty())
     }
 }
 
@@ -100,7 +131,8 @@ pub fn vex_dismissals(predicate: &Value, subject: &Digest) -> Vec<VexDismissal> 
     };
     let mut bytes = 0;
     let fits = |one: &VexDismissal| {
-        bytes += one.vulnerability.len() + one.packages.iter().map(|name| name.len() + 8).sum::<usize>();
+        bytes +=
+            one.vulnerability.len() + one.packages.iter().map(|it| it.name.len() + it.version.len() + 8).sum::<usize>();
         bytes <= MAX_DISMISSED
     };
     first_names.iter().filter_map(dismissal).take_while(fits).collect()
@@ -221,7 +253,7 @@ fn scopes(statement: &Value, subject: &Digest, one_image: bool, dismissed: bool)
 /// A component without a purl gets no name: it dismisses nothing, but can still take a dismissal back.
 fn package(component: &Value) -> Scope {
     let (name, version) = purl_of(component).map(|purl| (purl.package_name(), purl.version)).unwrap_or_default();
-    Scope::Package { name, version }
+    Scope::Package { name, version: without_epoch(&version).to_owned() }
 }
 
 /// A package URL: `pkg:kind/path@version?qualifiers#subpath`.

@@ -215,6 +215,17 @@ test('an administrator sets up scanning, finds a vulnerability, and denies its i
   await finish(page, 'Lift');
   await pulls(office, 'shop/till:1', 'served');
 
+  // An image without advisories is not called clean.
+  await pushScannable(office, 'testing', 'shop/next:1');
+  await page.goto(`${office.url}/ui/images/shop/next@1?tab=findings`);
+  await press(page, 'Scan');
+  await expect(main).toContainText('could not be fully judged: Trivy has no advisories for debian forky/sid', SCAN);
+  await expect(main).not.toContainText(/No findings|found nothing/);
+  await page.goto(`${office.url}/ui/images/shop/next?tab=artifacts`);
+  await expect(row(page, 'Not fully judged')).not.toContainText('No findings');
+  await page.goto(`${office.url}/ui/security`);
+  await expect(main).toContainText(/images? could not be fully judged/);
+
   // Another scanner, which takes a key.
   const { port } = nodes.machine('adapter');
   const capability = {

@@ -167,6 +167,9 @@ pub struct NativeReportSummary {
     /// The time of the vulnerability database for which the findings hold. Harbor has no such field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub database_time: Option<Time>,
+    /// The reasons for which parts of the artifact could not be judged. Harbor has no such field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_judged: Vec<String>,
 }
 
 /// The number of vulnerabilities by severity.

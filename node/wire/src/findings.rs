@@ -21,6 +21,9 @@ pub struct SecuritySummary {
     pub total_artifact: i64,
     /// The findings that are counted, but that no search finds: their verdict or the index has no room for them.
     pub unlisted_cnt: i64,
+    /// The scanned images of which a part could not be judged.
+    #[serde(default)]
+    pub not_judged_cnt: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dangerous_cves: Option<Vec<DangerousCve>>,
     #[serde(skip_serializing_if = "Option::is_none")]

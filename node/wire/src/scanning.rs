@@ -85,6 +85,9 @@ pub struct VerdictSummary {
     pub fixable: u32,
     /// The digest of the referrer with the SBOM.
     pub sbom: Option<String>,
+    /// The reasons for which parts of the image could not be judged. With any, the image is not known to be clean.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub not_judged: Vec<String>,
 }
 
 /// The progress of a scan of all images.

@@ -23,7 +23,7 @@ pub struct PullObjection {
     pub gate: String,
     /// Whether the gate is one for the whole mesh.
     pub floor: bool,
-    /// `denied`, `unsigned`, `unverified`, `unscanned`, `outdated`, `vulnerable`, `grace` or `unreadable`.
+    /// `denied`, `unsigned`, `unverified`, `unscanned`, `unjudged`, `outdated`, `vulnerable`, `grace` or `unreadable`.
     pub rule: String,
     pub outcome: PullOutcome,
     /// What is wrong.

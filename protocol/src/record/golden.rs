@@ -474,6 +474,7 @@ fn of_security() -> Vec<Row> {
         omitted: vec![OmittedFindings { severity: Severity::Low, fixable: true, count: 8, first_seen: created }],
         sbom: digest,
         report: digest,
+        gaps: vec![ScanGap { reason: "r".into(), is_total: true }],
     };
     let held = HeldTag { digest, previous: digest, pusher: "ci".into(), site: "hub".into(), pushed: created };
     let epoch = ScanEpoch {
@@ -501,7 +502,7 @@ fn of_security() -> Vec<Row> {
             29,
             verdict,
             "02 02 'n 04 02 '1 06 01 05 08 02 ac 02 0b 0c 01 'c 'p '1 '2 04 09 05 0d 05 01 02 01 08 05 0e 23 01 \
-             21 01 dd*32 10 23 01 21 01 dd*32",
+             21 01 dd*32 10 23 01 21 01 dd*32 12 04 01 'r 01",
         ),
         row(
             33,
@@ -554,6 +555,7 @@ fn of_tokens() -> Vec<Row> {
         refresh: 2,
         created,
         updated,
+        own_redirect_uri: true,
     };
     let trust = WorkloadTrust {
         id: 7,
@@ -583,7 +585,7 @@ fn of_tokens() -> Vec<Row> {
             49,
             provider,
             "02 01 07 04 02 'n 06 02 'd 09 01 01 0b 02 'i 0d 02 'c 0e 01 01 10 02 'p 12 01 01 14 02 's 17 02 'u \
-             19 02 'g 1b 02 'f 1c 03 01 'a 1f 03 01 'x 20 01 01 22 01 02 24 01 05 26 02 ac 02",
+             19 02 'g 1b 02 'f 1c 03 01 'a 1f 03 01 'x 20 01 01 22 01 02 24 01 05 26 02 ac 02 28 01 01",
         ),
         row(
             50,

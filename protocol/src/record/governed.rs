@@ -39,7 +39,7 @@ pub use replication_rule::{ReplicationRule, RuleFilter, RuleFilterKind, RuleTrig
 pub use retention::{ImmutableRule, KeepLimit, RetentionRule, TagSelection};
 pub use robot::{Robot, RobotRights};
 pub use role::CustomRole;
-pub use scan::{Finding, OmittedFindings, ScanEpoch, ScanVerdict, ScannerAdapter, Severity};
+pub use scan::{Finding, OmittedFindings, ScanEpoch, ScanGap, ScanVerdict, ScannerAdapter, Severity};
 pub use setting::{Metadata, SettingValue};
 pub use trust_entry::{TrustEntry, TrustKind, TrustPurpose};
 pub use upstream::{ObservedTag, Upstream, UpstreamLimits};

@@ -111,7 +111,7 @@ func (w *walk) scans(there pushed, adapter, token string) {
 		t.that(overview.Severity == "High" && overview.Summary.Fixable == 1 && overview.Summary.Summary["High"] == 1, "%s", s.wire.body)
 		t.that(dated(overview.EndTime) && overview.Scanner.Name == "Lookout", "%s", s.wire.body)
 	})
-	w.step("the log of a scan, and no stop after its end", func(t *step) {
+	w.step("the log of a scan, and a stop after its end", func(t *step) {
 		log, err := s.Scan.GetReportLog(ctx, &scan.GetReportLogParams{
 			ProjectName: there.project, RepositoryName: repository, Reference: there.image,
 			ReportID: get(t, there.image).ScanOverview[reportType].ReportID,
@@ -121,7 +121,7 @@ func (w *walk) scans(there pushed, adapter, token string) {
 		_, err = s.Scan.StopScanArtifact(ctx, &scan.StopScanArtifactParams{
 			ProjectName: there.project, RepositoryName: repository, Reference: there.image, ScanType: &models.ScanType{ScanType: "vulnerability"},
 		})
-		t.answered(s, err, 202, 400)
+		t.answered(s, err, 202)
 	})
 	w.step("the report", func(t *step) {
 		// The client takes the answer for a string, and so can't read Harbor's either.

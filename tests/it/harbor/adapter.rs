@@ -89,7 +89,7 @@ fn serve(mut stream: &TcpStream, conduct: &Mutex<Conduct>) -> std::io::Result<()
     conduct.asked.push(target.to_owned());
     let (status, headers, body) = match target.strip_prefix("/adapter/api/v1/") {
         _ if header("authorization") != format!("Bearer {SECRET}") => refusal(401, "wrong credentials"),
-        Some("metadata") => (200, String::new(), metadata(conduct.is_old).to_string()),
+        Some("metadata") => (200, String::new(), metadata(&conduct).to_string()),
         Some("scan") => {
             let request = serde_json::from_slice(&body)?;
             pull(&request).map_or_else(
@@ -115,9 +115,9 @@ fn scanner() -> Value {
     json!({"name": "Lookout", "vendor": "Tests", "version": "1.2"})
 }
 
-fn metadata(is_old: bool) -> Value {
+fn metadata(conduct: &Conduct) -> Value {
     let images = [push::MANIFEST, "application/vnd.docker.distribution.manifest.v2+json"];
-    if is_old {
+    if conduct.is_old {
         let capabilities = [json!({"consumes_mime_types": images, "produces_mime_types": [OLD_REPORT]})];
         let properties = json!({"harbor.scanner-adapter/registry-authorization-type": "Bearer"});
         return json!({"scanner": scanner(), "capabilities": capabilities, "properties": properties});
@@ -127,7 +127,9 @@ fn metadata(is_old: bool) -> Value {
         {"type": "sbom", "consumes_mime_types": images, "produces_mime_types": [SBOM_REPORT],
             "additional_attributes": {"sbom_media_types": ["application/spdx+json"]}},
     ]);
-    let properties = json!({"harbor.scanner-adapter/vulnerability-database-updated-at": "2025-01-02T03:04:05Z"});
+    // Like Trivy's adapter, it updates its database during the first scan.
+    let updated = if conduct.scans.is_empty() { "2024-12-24T00:00:00Z" } else { "2025-01-02T03:04:05Z" };
+    let properties = json!({"harbor.scanner-adapter/vulnerability-database-updated-at": updated});
     json!({"scanner": scanner(), "capabilities": capabilities, "properties": properties})
 }
 

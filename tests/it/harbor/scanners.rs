@@ -59,6 +59,8 @@ fn an_adapter_pulls_with_a_pass_that_is_good_for_nothing_else() {
     // Nobody else can pull the image now.
     api(&admin, "PUT", "/projects/shop", &json!({"metadata": {"enable_content_trust_cosign": "true"}})).expect(200);
 
+    let stop = |admin: &Web| api(admin, "POST", &format!("{IMAGE}/scan/stop"), &json!({})).status;
+    assert_eq!(stop(&admin), 400, "it was never scanned");
     adapter.conduct().is_slow = true;
     scan(&admin, "vulnerability");
     let request = wait::until("the adapter has pulled", LIMIT, || adapter.conduct().scans.first().cloned());
@@ -106,6 +108,20 @@ fn an_adapter_pulls_with_a_pass_that_is_good_for_nothing_else() {
         assert_eq!(answer.header("content-type"), "application/json");
         assert_eq!(answer.json()["packages"][0]["name"], "openssl");
     }
+    let accessories = read(&admin, &format!("{IMAGE}/accessories"));
+    for one in accessories.as_array().unwrap() {
+        assert_eq!(one["type"], if one["digest"] == sbom { "sbom.harbor" } else { "subject.accessory" }, "{one}");
+    }
+
+    // A second scan with the same findings has its own time.
+    adapter.conduct().is_slow = true;
+    scan(&admin, "vulnerability");
+    assert_eq!(scan_overview(&admin, "Running")["complete_percent"], 0);
+    adapter.conduct().is_slow = false;
+    let again = scan_overview(&admin, "Success");
+    assert!(again["end_time"].as_str() > done["end_time"].as_str(), "{again}");
+    assert_eq!(stop(&admin), 202, "the scan has ended");
+
     // Members see the scanner, and neither where it is nor its secret.
     let member = robot(&admin, "member", &[("shop", "scanner:read scanner:create")]);
     for path in ["/projects/shop/scanner", "/projects/shop/scanner/candidates"] {
@@ -116,6 +132,7 @@ fn an_adapter_pulls_with_a_pass_that_is_good_for_nothing_else() {
     node.stop();
     node.restart();
     assert_eq!(read(&node.admin(), "/projects/shop/repositories/till")["pull_count"], 0);
+    assert_eq!((&scan_overview(&node.admin(), "Success")["end_time"], stop(&node.admin())), (&again["end_time"], 202));
     assert!(!node.log().contains(SECRET) && !node.log().contains(pass));
 }
 

@@ -11,6 +11,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"strings"
 
 	bolt "go.etcd.io/bbolt"
 )
@@ -20,13 +21,17 @@ type advisory struct {
 	score                            float64
 }
 
-const alpine, debian = "alpine 3.19", "debian 12"
+// Alpine edge has no end of life, so an image of it stays clean.
+const alpine, debian = "alpine edge", "debian 12"
 
 var first = []advisory{
 	{alpine, "openssl", "CVE-2099-0001", "3.1.4-r6", "CRITICAL", 9.8},
 	{alpine, "busybox", "CVE-2099-0002", "1.36.1-r19", "MEDIUM", 5.5},
 	{debian, "nodejs", "CVE-2099-0004", "99.0-1", "HIGH", 7.5},
 	{debian, "bash", "CVE-2099-0005", "", "LOW", 3.3},
+	{"alpine 3.16", "openssl", "CVE-2099-0006", "3.1.4-r6", "HIGH", 7.5},
+	{"ubuntu 18.04-ESM", "bash", "CVE-2099-0007", "99.0-1", "HIGH", 7.5},
+	{"npm::tests", "lodash", "CVE-2099-0008", "4.17.21", "HIGH", 7.5},
 }
 
 var second = append([]advisory{{alpine, "zlib", "CVE-2099-0003", "1.3.1-r1", "CRITICAL", 9.1}}, first...)
@@ -62,7 +67,11 @@ func write(path string, advisories []advisory) {
 		put(tx, object{"ID": "alpine", "Name": "Alpine Secdb"}, alpine, "data-source")
 		put(tx, object{"ID": "debian", "Name": "Debian Security Tracker"}, debian, "data-source")
 		for _, it := range advisories {
-			put(tx, object{"FixedVersion": it.fixed}, it.id, it.source, it.pkg)
+			versions := object{"FixedVersion": it.fixed}
+			if strings.Contains(it.source, "::") {
+				versions = object{"VulnerableVersions": []string{"<" + it.fixed}, "PatchedVersions": []string{it.fixed}}
+			}
+			put(tx, versions, it.id, it.source, it.pkg)
 			put(tx, object{
 				"Title":          it.pkg + ": an invented flaw",
 				"Description":    "A flaw in " + it.pkg + " that exists only in tests.",

@@ -109,6 +109,7 @@ impl Gate {
             ignores_pulls: false,
             is_of_pull_key: false,
             is_for_push: false,
+            may_be_to_run: false,
             right,
         }
     }

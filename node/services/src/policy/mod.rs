@@ -67,6 +67,7 @@ pub struct Permit<R> {
     /// It was obtained with an access key that can't push here, or with a token for such a key.
     is_of_pull_key: bool,
     is_for_push: bool,
+    may_be_to_run: bool,
     right: PhantomData<fn() -> R>,
 }
 
@@ -83,6 +84,7 @@ impl<R: RepositoryRight> Permit<R> {
             ignores_pulls: false,
             is_of_pull_key,
             is_for_push,
+            may_be_to_run: false,
             right: PhantomData,
         }
     }
@@ -101,6 +103,19 @@ impl<R: RepositoryRight> Permit<R> {
     /// Whether it was obtained with a token for a push.
     pub(crate) const fn is_for_push(&self) -> bool {
         self.is_for_push
+    }
+
+    /// The same permit for a client's request of a manifest. Any client may be a runtime, except a signing tool and one
+    /// that checks with `HEAD` before its push.
+    #[must_use]
+    pub fn for_manifest(self, is_signer: bool, is_head: bool) -> Self {
+        let is_to_write = is_signer || (is_head && self.is_for_push);
+        Self { may_be_to_run: !is_to_write, ..self }
+    }
+
+    /// Returns true if a runtime may be reading a manifest with it.
+    pub(crate) const fn may_be_to_run(&self) -> bool {
+        self.may_be_to_run
     }
 
     /// The account that holds it.

@@ -23,12 +23,15 @@ fn parts(purls: &[&str]) -> Value {
     json!([{ "@id": image(&subject()), "subcomponents": parts }])
 }
 
-/// The dismissals as `CVE-1` for the image and `CVE-1(a,b)` for packages.
+/// The dismissals as `CVE-1` for the image and `CVE-1(a,b 1)` for packages and their versions.
 fn dismissed(statements: &[Value]) -> String {
     let document = json!({ "timestamp": "2026-02-01T00:00:00Z", "statements": statements });
-    let each = vex_dismissals(&document, &subject()).into_iter().map(|dismissal| match dismissal.packages.join(",") {
-        packages if dismissal.packages.is_empty() => dismissal.vulnerability + &packages,
-        packages => format!("{}({packages})", dismissal.vulnerability),
+    let each = vex_dismissals(&document, &subject()).into_iter().map(|dismissal| {
+        let packages = dismissal.packages.iter().map(|it| format!("{} {}", it.name, it.version).trim_end().to_owned());
+        match packages.collect::<Vec<_>>().join(",") {
+            none if none.is_empty() => dismissal.vulnerability,
+            packages => format!("{}({packages})", dismissal.vulnerability),
+        }
     });
     each.collect::<Vec<_>>().join(" ")
 }
@@ -68,9 +71,9 @@ fn a_product_never_widens_a_statement() {
         (json!([{ "@id": "https://shop.example/app" }]), ""),
         (json!([{}]), ""),
         (json!({ "@id": other }), ""),
-        (json!([{ "@id": "pkg:apk/alpine/openssl@3" }]), "CVE-1(openssl)"),
+        (json!([{ "@id": "pkg:apk/alpine/openssl@3" }]), "CVE-1(openssl 3)"),
         (json!([{ "@id": "pkg:golang/app", "subcomponents": [{ "@id": "pkg:golang/lib" }] }]), ""),
-        (parts(&packages), "CVE-1(@a/b,@c/d,g.io/h,libc++,org.e:f)"),
+        (parts(&packages), "CVE-1(@a/b 1,@c/d,g.io/h v1,libc++ 1,org.e:f 1)"),
         (parts(&["openssl"]), ""),
         (parts(&["pkg:deb/%zz"]), ""),
         (json!([{ "@id": this, "subcomponents": "openssl" }]), ""),
@@ -98,9 +101,11 @@ fn later_statements_override_earlier_ones() {
         (vec![at(says("fixed", &whole), "2026-03-01T00:00:00Z"), says("affected", &whole)], "CVE-1"),
         (vec![says("fixed", &whole), says("affected", &json!([image(&other_digest())]))], "CVE-1"),
         (vec![says("fixed", &whole), says("affected", &a)], ""),
-        (vec![says("fixed", &a), says("fixed", &b), says("affected", &a)], "CVE-1(b)"),
+        (vec![says("fixed", &a), says("fixed", &b), says("affected", &a)], "CVE-1(b 1)"),
         (vec![says("fixed", &a), says("affected", &whole)], ""),
-        (vec![says("affected", &a), says("fixed", &parts(&["pkg:npm/a@2"]))], ""),
+        (vec![says("affected", &a), says("fixed", &parts(&["pkg:npm/a@2"]))], "CVE-1(a 2)"),
+        (vec![says("fixed", &parts(&["pkg:npm/a"])), says("affected", &a)], ""),
+        (vec![says("fixed", &a), says("affected", &parts(&["pkg:npm/a"]))], ""),
         (
             vec![says("fixed", &a), says("affected", &json!([{ "@id": "pkg:npm/c", "subcomponents": ["pkg:npm/a"] }]))],
             "",
@@ -121,4 +126,21 @@ fn aliases_do_not_multiply_a_small_document() {
     statement["vulnerability"] =
         json!({ "name": "CVE-1", "aliases": (0..31).map(|n| format!("A-{n}")).collect::<Vec<_>>() });
     assert!((1..=256 << 10).contains(&dismissed(&[statement]).len()));
+}
+
+#[test]
+fn a_statement_covers_only_the_version_that_it_names() {
+    for (purl, name, version, is_covered) in [
+        ("pkg:npm/lodash@4.17.21", "lodash", "4.17.21", true),
+        ("pkg:npm/lodash@4.17.21", "lodash", "3.10.1", false),
+        ("pkg:npm/lodash@4.17.21", "lodash", "", false),
+        ("pkg:npm/lodash", "lodash", "3.10.1", true),
+        ("pkg:npm/lodash", "other", "3.10.1", false),
+        ("pkg:deb/debian/zlib@1.2%2Bdfsg-1?epoch=1", "zlib", "1:1.2+dfsg-1", true),
+        ("pkg:deb/debian/zlib@1%3A1.2-1", "zlib", "1:1.2-1", true),
+        ("pkg:deb/debian/zlib@1.2-1?epoch=1", "zlib", "1:1.2-2", false),
+    ] {
+        let all = vex_dismissals(&json!({ "statements": [says("fixed", &parts(&[purl]))] }), &subject());
+        assert_eq!(all[0].covers(name, version), is_covered, "{purl} {name} {version}");
+    }
 }

@@ -70,7 +70,8 @@ impl Edge {
 #[tokio::test]
 async fn an_index_merges_its_images_and_never_scanned_is_not_clean() {
     let edge = Edge::start().await;
-    let amd = edge.judged("open/a", None, "amd", vec![shared(), finding("CVE-2", "zlib", Severity::Low, 0, "")]).await;
+    let of_amd = vec![shared(), finding("CVE-2", "zlib", Severity::Low, 0, "")];
+    let amd = edge.push_image("open/a", None, "amd").await;
     let arm = edge.push_image("open/a", Some("arm"), "arm").await;
     edge.index_of("open/a", "both", &[amd, arm]).await;
     let at = |reference: &str| format!("/projects/open/repositories/a/artifacts/{reference}");
@@ -80,7 +81,13 @@ async fn an_index_merges_its_images_and_never_scanned_is_not_clean() {
     };
     assert_eq!(overview("arm").await, Value::Null);
     assert_eq!(edge.shown_to_admin(&(at("arm") + "/additions/vulnerabilities")).await, json!({}));
-    assert_eq!(overview("both").await["complete_percent"], 50);
+    edge.judge_in("open", "open/a", &amd, Vec::new()).await;
+    let half = overview("both").await;
+    let expected = json!(["Not Scanned", "Unknown", 50, ["there is no verdict for 1 of its 2 platforms"]]);
+    assert_eq!(json!(["scan_status", "severity", "complete_percent", "not_judged"].map(|it| &half[it])), expected);
+    let report = edge.shown_to_admin(&(at("both") + "/additions/vulnerabilities")).await;
+    assert_eq!(report[REPORT_TYPES[0]]["severity"], "Unknown");
+    edge.judge_in("open", "open/a", &amd, of_amd).await;
 
     edge.judge_in("open", "open/a", &arm, Vec::new()).await;
     let clean = overview("arm").await;

@@ -30,7 +30,7 @@ const LARGE: usize = 256 << 10;
 
 /// `Accept` is not looked at: a registry has one form of a manifest, and refusing it helps nobody.
 pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Reference) -> Result<Response, Error> {
-    let permit = call.permit::<PullRight>(name)?;
+    let permit = call.permit::<PullRight>(name)?.for_manifest(is_signer(call), call.is_head());
     let reserve = |bytes: u64| match bytes {
         0..=budget::SMALL => Some(None),
         // One copy is held for the answer, and one waits to be parsed.
@@ -84,6 +84,11 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Referenc
     }
     call.app.metrics().manifests_served.inc();
     Ok(response)
+}
+
+/// Returns true for the clients that Harbor's switches let read a refused manifest, if their account may push.
+fn is_signer(call: &Call) -> bool {
+    call.header(USER_AGENT).is_some_and(|agent| agent.contains("cosign") || agent.contains("notation"))
 }
 
 /// Clients built on ORAS send their credentials only after a challenge. In a public project, a gate would take a signer

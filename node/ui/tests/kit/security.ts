@@ -14,7 +14,11 @@ const run = promisify(execFile);
 export const WITH_TRIVY = `scan.trivy = "${TOOLS}/trivy"`;
 
 /** `tests/scanning/push` says what Trivy finds in each. Returns the digest. */
-export async function pushScannable(site: Site, what: 'vulnerable' | 'clean' | 'debian' | 'database', name: string) {
+export async function pushScannable(
+  site: Site,
+  what: 'vulnerable' | 'clean' | 'debian' | 'testing' | 'database',
+  name: string,
+) {
   const env = { ...process.env, LOGIN: `admin:${PASSWORD}` };
   const salt = what === 'database' ? [] : [name];
   return (await run('../../tests/scanning/push', [site.url, what, name, ...salt], { env })).stdout.trim();

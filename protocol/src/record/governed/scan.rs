@@ -71,6 +71,15 @@ pub struct OmittedFindings {
     pub first_seen: Timestamp,
 }
 
+/// A part of an image that the scanner could not judge.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScanGap {
+    /// The cause, as a clause such as `alpine 3.16 is past its end of life`.
+    pub reason: String,
+    /// True if no package of the operating system was matched. Gates treat that like a missing verdict.
+    pub is_total: bool,
+}
+
 /// What a scan found in an image. Its key is that of the manifest. It is written only when the findings change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanVerdict {
@@ -90,6 +99,8 @@ pub struct ScanVerdict {
     pub sbom: Option<Digest>,
     /// The referrer with the full report.
     pub report: Option<Digest>,
+    /// The parts that were not judged. An image with a gap is never clean.
+    pub gaps: Vec<ScanGap>,
 }
 
 layout!(ScanVerdict {
@@ -102,6 +113,7 @@ layout!(ScanVerdict {
     6 => omitted, level 2, critical;
     7 => sbom, level 2, optional;
     8 => report, level 2, optional;
+    9 => gaps, level 2, optional;
 });
 
 impl ScanVerdict {
@@ -153,6 +165,18 @@ impl ScanVerdict {
             (*all, *with_fix) = (all.saturating_add(count), with_fix.saturating_add(if fixable { count } else { 0 }));
         }
         counts
+    }
+
+    /// The worst severity; `None` only for a clean image. Without findings, a gap makes it unknown.
+    #[must_use]
+    pub fn severity(&self) -> Option<Severity> {
+        let all = self.findings.iter().map(|it| it.severity).chain(self.omitted.iter().map(|it| it.severity));
+        all.chain(self.gaps.first().map(|_| Severity::Unknown)).max()
+    }
+
+    /// The reasons of its gaps.
+    pub fn gap_reasons(&self) -> impl Iterator<Item = String> {
+        self.gaps.iter().map(|gap| gap.reason.clone())
     }
 
     /// Whether it can be acted on. One with fields that this version can't read counts as no verdict.

@@ -53,7 +53,7 @@ impl Registry {
         let (total, fixable) = counts
             .values()
             .fold((0_u64, 0_u64), |sum, (all, with_fix)| (sum.0 + u64::from(*all), sum.1 + u64::from(*with_fix)));
-        let worst = counts.keys().next_back().map_or_else(|| "None".to_owned(), |severity| word(*severity));
+        let worst = verdict.severity().map_or_else(|| "None".to_owned(), word);
         let each: serde_json::Map<_, _> = counts.iter().map(|(of, (all, _))| (word(*of), json!(all))).collect();
         json!({
             "message": format!("findings: {total}, with a fix: {fixable}, highest severity: {worst}"),

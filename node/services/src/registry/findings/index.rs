@@ -72,6 +72,7 @@ pub(super) struct IndexedVerdict {
     pub(super) counts: [u32; Severity::ALL.len()],
     pub(super) fixable: u32,
     pub(super) scanner: TextId,
+    pub(super) has_gaps: bool,
 }
 
 impl IndexedVerdict {
@@ -141,7 +142,8 @@ impl FindingIndex {
         });
         let rows: Box<[_]> = rows.collect();
         let scanner = texts.intern(&verdict.scanner[..verdict.scanner.floor_char_boundary(100)]);
-        let mut indexed = IndexedVerdict { rows, counts: Default::default(), fixable: 0, scanner };
+        let has_gaps = !verdict.gaps.is_empty();
+        let mut indexed = IndexedVerdict { rows, counts: Default::default(), fixable: 0, scanner, has_gaps };
         for (severity, (all, with_fix)) in verdict.counts() {
             indexed.counts[severity as usize] = all;
             indexed.fixable = indexed.fixable.saturating_add(with_fix);

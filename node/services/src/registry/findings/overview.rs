@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use protocol::record::ScopeId;
-use protocol::record::governed::{ScanVerdict, Severity};
+use protocol::record::governed::{ScanGap, ScanVerdict, Severity};
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
 use scanners::ScanReport;
 use storage::meta::Page;
@@ -15,14 +15,20 @@ use crate::auth::PrincipalKind;
 use crate::policy::ProjectPermit;
 use crate::registry::scanning::adapter::SBOM_TYPES;
 use crate::registry::scanning::{ScanState, report_id};
-use crate::registry::security::content::ContentClass;
+use crate::registry::security::content::{ContentClass, why_unscannable};
 use crate::registry::security::verdicts::SiteVerdict;
 use crate::registry::{Artifact, InternalFault, Registry, ShelfError};
 
 /// The most images that are looked at for one answer. Further artifacts are shown as not scanned.
 const MAX_IMAGES: usize = 4096;
 /// The annotation of an SBOM that a site made.
-const MADE_BY: &str = "dev.portolan.scanner";
+pub(super) const MADE_BY: &str = "dev.portolan.scanner";
+/// The annotation by which an index of buildx marks a child as an attestation.
+const REFERENCE_TYPE: &str = "vnd.docker.reference.type";
+/// Harbor's status for an artifact without a report.
+const NOT_SCANNED: &str = "Not Scanned";
+/// The most reasons that are given for one artifact.
+const MAX_GAPS: usize = 16;
 
 /// Which overviews are wanted.
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +52,13 @@ pub struct ArtifactScans {
 pub(super) struct ImageScan {
     pub(super) digest: Digest,
     pub(super) verdict: Option<SiteVerdict>,
+    /// The time of the latest scan behind the verdict.
+    pub(super) scanned: Option<Timestamp>,
     state: Option<ScanState>,
+    /// The reason for which it can't get a verdict.
+    obstacle: Option<&'static str>,
+    /// True for a platform that a proxy cache has not fetched. Nothing would scan it, so its index does not wait for it.
+    is_uncached: bool,
 }
 
 /// How far one image or several are, and since and until when.
@@ -55,14 +67,28 @@ struct Progress {
     phase: ScanPhase,
     started: Timestamp,
     ended: Option<Timestamp>,
+    /// True if one of the images has neither a scan nor a result.
+    is_partial: bool,
 }
 
 impl Progress {
     /// Of one image: its scan at this site, unless that ended before the result was made.
     fn of(state: Option<&ScanState>, result: Option<Timestamp>) -> Option<Self> {
         let state = state.filter(|state| state.ended.zip(result).is_none_or(|(ended, result)| ended > result));
-        let done = result.map(|at| Self { phase: ScanPhase::Success, started: at, ended: Some(at) });
-        state.map(|state| Self { phase: state.phase, started: state.started, ended: state.ended }).or(done)
+        let done = result.map(|at| (ScanPhase::Success, at, Some(at)));
+        let (phase, started, ended) = state.map(|state| (state.phase, state.started, state.ended)).or(done)?;
+        Some(Self { phase, started, ended, is_partial: false })
+    }
+
+    /// Of all images of an artifact; `each` is in their order.
+    fn of_all(images: &[ImageScan], each: &[Option<Self>]) -> Option<Self> {
+        let is_partial = images.iter().zip(each).any(|(image, progress)| progress.is_none() && !image.is_uncached);
+        each.iter().flatten().copied().reduce(Self::and).map(|all| Self { is_partial, ..all })
+    }
+
+    /// An index has succeeded only when all its images have.
+    fn status(self) -> String {
+        if self.is_partial && self.phase == ScanPhase::Success { NOT_SCANNED } else { self.phase.as_str() }.into()
     }
 
     /// Of two images. A failure is not hidden by the other's success.
@@ -70,7 +96,7 @@ impl Progress {
         let phases = [ScanPhase::Running, ScanPhase::Pending, ScanPhase::Error, ScanPhase::Stopped];
         let phase = phases.into_iter().find(|phase| [self.phase, other.phase].contains(phase));
         let ended = self.ended.zip(other.ended).map(|(one, other)| one.max(other));
-        Self { phase: phase.unwrap_or(ScanPhase::Success), started: self.started.min(other.started), ended }
+        Self { phase: phase.unwrap_or(ScanPhase::Success), started: self.started.min(other.started), ended, ..self }
     }
 
     fn times(self) -> (Time, Time, i64) {
@@ -106,22 +132,36 @@ pub(super) fn merged_counts(verdicts: &[&ScanVerdict]) -> BTreeMap<Severity, (i6
     counts
 }
 
+/// The parts of an artifact that were not judged: the gaps of its verdicts, and the images that have none.
+pub(super) fn merged_gaps(images: &[ImageScan]) -> Vec<ScanGap> {
+    let missing = images.iter().filter(|image| image.verdict.is_none() && !image.is_uncached).count();
+    let missing = (missing > 0 && images.len() > 1)
+        .then(|| format!("there is no verdict for {missing} of its {} platforms", images.len()));
+    let obstacles = images.iter().filter_map(|image| image.obstacle.map(str::to_owned));
+    let own = missing.into_iter().chain(obstacles).map(|reason| ScanGap { reason, is_total: true });
+    let of_verdicts = images.iter().flat_map(|image| &image.verdict).flat_map(|one| one.verdict.gaps.iter().cloned());
+    let mut seen = HashSet::new();
+    own.chain(of_verdicts).filter(|gap| seen.insert(gap.reason.clone())).take(MAX_GAPS).collect()
+}
+
 fn scan_overview(artifact: &Digest, images: &[ImageScan], names_site: bool) -> Option<NativeReportSummary> {
-    let progress = |image: &ImageScan| {
-        let state = image.state.as_ref().filter(|state| state.wants.report);
-        Progress::of(state, image.verdict.as_ref().map(|one| one.verdict.scanned))
-    };
-    let progress = images.iter().filter_map(progress).reduce(Progress::and)?;
+    let progress =
+        |image: &ImageScan| Progress::of(image.state.as_ref().filter(|state| state.wants.report), image.scanned);
+    let each: Vec<_> = images.iter().map(progress).collect();
+    let progress = Progress::of_all(images, &each)?;
+    let complete = each.iter().flatten().filter(|one| one.phase == ScanPhase::Success).count();
+    let not_judged: Vec<_> = merged_gaps(images).into_iter().map(|gap| gap.reason).collect();
     let judged: Vec<&SiteVerdict> = images.iter().filter_map(|image| image.verdict.as_ref()).collect();
     let counts = merged_counts(&judged.iter().map(|one| &*one.verdict).collect::<Vec<_>>());
     let word = |severity| ScanReport::harbor_severity(severity).to_owned();
+    let worst = counts.keys().next_back().copied().or(not_judged.first().map(|_| Severity::Unknown));
     let oldest = judged.iter().min_by_key(|one| one.database);
     let (start_time, end_time, duration) = progress.times();
     Some(NativeReportSummary {
         report_id: report_id(artifact),
-        scan_status: progress.phase.as_str().into(),
+        scan_status: progress.status(),
         // Without a verdict there is no severity: "None" would mean clean.
-        severity: oldest.map(|_| word(counts.keys().next_back().copied())).unwrap_or_default(),
+        severity: oldest.map(|_| word(worst)).unwrap_or_default(),
         duration,
         summary: oldest.map(|_| VulnerabilitySummary {
             total: counts.values().map(|(all, _)| all).sum(),
@@ -130,10 +170,11 @@ fn scan_overview(artifact: &Digest, images: &[ImageScan], names_site: bool) -> O
         }),
         start_time,
         end_time,
-        complete_percent: wire::number((judged.len() * 100 / images.len()) as u64),
+        complete_percent: wire::number((complete * 100 / images.len()) as u64),
         scanner: oldest.map(|one| scanner_of(&one.verdict)),
         site: oldest.filter(|_| names_site).map(|one| one.site.clone()),
         database_time: oldest.map(|one| wire::time(one.database)),
+        not_judged,
     })
 }
 
@@ -174,16 +215,31 @@ impl Registry {
         artifact: &Digest,
     ) -> Result<(Vec<ImageScan>, usize), ShelfError> {
         let (leaves, mut images) = (self.leaves(repository, artifact).await?, Vec::new());
+        let index = if leaves.len() > 1 { self.manifest_here(repository, artifact).await? } else { None };
+        let children = index.iter().flat_map(|index| index.children());
+        let attestations: HashSet<_> =
+            children.filter(|child| child.annotations.contains_key(REFERENCE_TYPE)).map(|child| child.digest).collect();
+        let is_cache = self.mirror.place(repository).is_some();
         for digest in leaves.iter().copied() {
-            let verdicts = self.verdicts_of(scope, repository, &digest).await.map_err(InternalFault::from)?;
-            let state = self.scan_state(scope, &self.recorded_name(repository), &digest);
-            let scan = ImageScan { digest, verdict: verdicts.into_iter().next(), state };
-            // An index may also name attestations, which nobody scans.
-            let manifest = if scan.verdict.is_none() { self.manifest_here(repository, &digest).await? } else { None };
-            if manifest.is_none_or(|manifest| ContentClass::of(&manifest) == ContentClass::Image) {
-                images.push(scan);
-            }
             ground::workers::breathe().await;
+            // The state is read first: a scan that has succeeded has written its verdict.
+            let state = self.scan_state(scope, repository, &digest);
+            let verdicts = self.verdicts_of(scope, repository, &digest).await.map_err(InternalFault::from)?;
+            let verdict = verdicts.into_iter().next();
+            let scanned =
+                self.last_scanned((scope, repository, &digest), verdict.as_ref()).await.map_err(InternalFault::from)?;
+            let (mut obstacle, mut is_uncached) = (None, false);
+            if verdict.is_none() {
+                // An index may also name attestations, which nobody scans.
+                match self.manifest_here(repository, &digest).await? {
+                    Some(image) if ContentClass::of(&image) == ContentClass::Image => {
+                        obstacle = why_unscannable(&image)
+                    }
+                    None if !attestations.contains(&digest) => is_uncached = is_cache,
+                    Some(_) | None => continue,
+                }
+            }
+            images.push(ImageScan { digest, verdict, scanned, state, obstacle, is_uncached });
         }
         Ok((images, leaves.len()))
     }
@@ -197,17 +253,17 @@ impl Registry {
         let (mut all, mut own) = (Vec::new(), None);
         for image in images {
             let sbom = self.sbom_of(repository, image).await?;
-            all.extend(Progress::of(image.state.as_ref().filter(|state| state.wants.sbom), sbom.map(|(_, at)| at)));
+            all.push(Progress::of(image.state.as_ref().filter(|state| state.wants.sbom), sbom.map(|(_, at)| at)));
             if image.digest == *artifact {
                 own = sbom.map(|(digest, _)| (digest, image.verdict.as_ref()));
             }
         }
-        Ok(all.into_iter().reduce(Progress::and).map(|progress| {
+        Ok(Progress::of_all(images, &all).map(|progress| {
             let (start_time, end_time, duration) = progress.times();
             SbomOverview {
                 start_time,
                 end_time,
-                scan_status: progress.phase.as_str().into(),
+                scan_status: progress.status(),
                 sbom_digest: own.map(|(digest, _)| digest.to_string()).unwrap_or_default(),
                 report_id: report_id(artifact),
                 duration,

@@ -7,9 +7,10 @@ use protocol::{Digest, Manifest, Reference, RepositoryName};
 use scanners::{ReportedFinding, ScanReport, ScannerName};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
+use storage::meta::ArtifactView;
 
 use super::READ_FINDINGS;
-use super::overview::{merged_counts, scanner_of};
+use super::overview::{MADE_BY, merged_counts, merged_gaps, scanner_of};
 use crate::policy::ProjectPermit;
 use crate::registry::inspect::MAX_DOCUMENT;
 use crate::registry::scanning::adapter::SBOM_TYPES;
@@ -49,8 +50,12 @@ impl Registry {
             images.iter().filter_map(|image| Some((image.digest, &*image.verdict.as_ref()?.verdict))).collect();
         let Some((_, first)) = judged.first() else { return Ok(None) };
         let wire::content::Scanner { name: scanner, vendor, version } = scanner_of(first);
-        let mut merged =
-            ScanReport { scanner: ScannerName { name: scanner, vendor, version }, ..ScanReport::default() };
+        let mut merged = ScanReport {
+            scanner: ScannerName { name: scanner, vendor, version },
+            generated: images.iter().filter_map(|image| image.scanned).max().unwrap_or_default(),
+            gaps: merged_gaps(&images),
+            ..ScanReport::default()
+        };
         let (mut places, mut found_in) = (HashMap::new(), Vec::<Vec<String>>::new());
         let deadline = self.clock.monotonic() + super::REPORT_WAIT;
         for (at, (digest, verdict)) in judged.iter().enumerate() {
@@ -62,7 +67,6 @@ impl Registry {
                 }
                 None => verdict.findings.iter().map(ReportedFinding::from).collect(),
             };
-            merged.generated = merged.generated.max(verdict.scanned);
             findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
             let digest = digest.to_string();
             for finding in findings {
@@ -90,6 +94,26 @@ impl Registry {
             report["unlisted"] = json!(unlisted);
         }
         Ok(Some(report))
+    }
+
+    /// The rows of referrers that are shown as accessories. An SBOM that a scan made gets the type of Harbor's own.
+    pub(in crate::registry) async fn accessory_views(
+        &self,
+        name: &RepositoryName,
+        referrers: &[Digest],
+    ) -> Result<Vec<ArtifactView>, ShelfError> {
+        let mut views = self.views(name, referrers).await?;
+        for view in &mut views {
+            if view.artifact_type.as_ref().is_some_and(|kind| SBOM_TYPES.contains(&kind.as_str()))
+                && self
+                    .manifest_here(name, &view.digest)
+                    .await?
+                    .is_some_and(|it| it.annotations().contains_key(MADE_BY))
+            {
+                view.artifact_type = HARBOR_SBOM.parse().ok();
+            }
+        }
+        Ok(views)
     }
 
     /// The document of an SBOM, named by its own manifest or by its image; `None` if there is none that can be shown.

@@ -102,6 +102,7 @@ impl Registry {
             scanned_cnt: number(scanned),
             total_artifact: number(total.max(scanned)),
             unlisted_cnt: number(images.iter().map(|image| image.verdict.unlisted()).sum()),
+            not_judged_cnt: number(images.iter().filter(|image| image.verdict.has_gaps).count() as u64),
             dangerous_cves: parts.cves.then(|| cves.into_iter().map(cve).collect()),
             dangerous_artifacts: parts.artifacts.then(|| worst_artifacts(&images)),
         })

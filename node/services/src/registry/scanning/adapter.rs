@@ -207,7 +207,7 @@ impl Registry {
         scanner: &ScannerAdapter,
         secret: Option<Vec<u8>>,
     ) -> Result<(AdapterClient, AdapterAbilities), AdapterError> {
-        let client = AdapterClient::open(&self.mirror, scanner, secret).await?;
+        let client = AdapterClient::open(&self.mirror, scanner, secret)?;
         let abilities = client.abilities().await?;
         Ok((client, abilities))
     }
@@ -237,7 +237,10 @@ impl AdapterScan<'_> {
         let read = self.registry.scope.run_blocking("read a report", move || ScanReport::from_harbor(&body)).await;
         let read = read.map_err(|lost| unusable(lost.to_string()))?;
         let mut report = read.map_err(|error| unusable(self.client.quoted(&error.to_string(), 200)))?;
-        let ScannerAdapterMetadata { scanner, properties, .. } = self.abilities.metadata.clone();
+        // An adapter may update its database during the scan. If it does not answer now, the earlier date is the safe one.
+        let after = self.client.abilities().await.map(|abilities| abilities.metadata);
+        let ScannerAdapterMetadata { scanner, properties, .. } =
+            after.unwrap_or_else(|_| self.abilities.metadata.clone());
         // These names are bounded and not empty, as a verdict needs them.
         report.scanner = ScannerName { name: scanner.name, vendor: scanner.vendor, version: scanner.version };
         // A database from the future would outrank every later verdict.

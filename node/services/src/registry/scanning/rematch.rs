@@ -7,7 +7,7 @@ use ground::config::Config;
 use ground::workers::breathe;
 use protocol::identity::NodeKey;
 use protocol::{Digest, Reference};
-use scanners::{CYCLONEDX_MEDIA_TYPE, DatabaseKind, Trivy, TrivyDatabase};
+use scanners::{CYCLONEDX_MEDIA_TYPE, DatabaseKind, Trivy, TrivyDatabase, TrivyResult};
 use serde::{Deserialize, Serialize};
 
 use super::board::{ScanOrder, Urgency};
@@ -187,7 +187,7 @@ impl Rematch<'_> {
             self.report.scanned += 1;
             return Ok(is_confirmed);
         };
-        let (report, original) =
+        let TrivyResult { report, original } =
             self.trivy.match_sbom(sbom, &self.database, registry.trivy_run(&log)?).await.map_err(failure)?;
         let mut manifest = None;
         if !duty.is_cache {

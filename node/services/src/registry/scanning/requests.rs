@@ -10,6 +10,7 @@ use wire::{Time, time};
 
 use super::board::{Queued, ScanOrder, Urgency};
 use super::content::platforms_of;
+use super::evidence::EvidenceKind;
 use super::{ScanObstacle, ScanTarget, ScanWants, locked, report_id};
 use crate::auth::PrincipalKind;
 use crate::jobs::JobError;
@@ -65,6 +66,7 @@ fn summary(one: &SiteVerdict, permit: &ProjectPermit) -> VerdictSummary {
         findings: counts.iter().map(|(severity, (all, _))| (severity.as_str().to_owned(), *all)).collect(),
         fixable: counts.values().fold(0, |sum, (_, fixable)| sum.saturating_add(*fixable)),
         sbom: verdict.sbom.map(|digest| digest.to_string()),
+        not_judged: verdict.gap_reasons().collect(),
     }
 }
 
@@ -153,7 +155,7 @@ impl Registry {
         stopped
     }
 
-    /// Stops the scans of an artifact at this site.
+    /// Stops the scans of an artifact at this site. A scan that has ended already is no error.
     ///
     /// # Errors
     /// [`ScanRefusal`].
@@ -165,16 +167,30 @@ impl Registry {
         kind: ScanType,
     ) -> Result<(), ScanRefusal> {
         proven(permit, Self::scan_permission(kind, Verb::Stop), name)?;
-        let mut stopped = false;
+        let mut is_over = false;
         for (image, _) in self.images_meant(permit, name, reference).await? {
-            // The right to stop SBOMs is no right to keep an image from getting its verdict.
-            let is_meant = self
-                .scan_board()
-                .state(&image)
-                .is_some_and(|state| kind == ScanType::Vulnerability || !state.wants.report);
-            stopped |= is_meant && self.stop_one_scan(&image, &permit.actor().name);
+            let state = self.scan_board().state(&image).cloned();
+            is_over |= match state {
+                // The right to stop SBOMs is no right to keep an image from getting its verdict.
+                Some(state) if kind == ScanType::Sbom && state.wants.report => state.phase == ScanPhase::Success,
+                Some(_) => {
+                    self.stop_one_scan(&image, &permit.actor().name);
+                    true
+                }
+                None => self.has_result(&image, kind).await?,
+            };
         }
-        if stopped { Ok(()) } else { Err(ScanRefusal::NotRunning) }
+        if is_over { Ok(()) } else { Err(ScanRefusal::NotRunning) }
+    }
+
+    /// Returns true if some site's scan of this type has left its result.
+    async fn has_result(&self, image: &ScanTarget, kind: ScanType) -> Result<bool, ShelfError> {
+        if kind == ScanType::Sbom {
+            let all = self.evidence_of(image).await.map_err(InternalFault::from)?;
+            return Ok(all.iter().any(|(kind, _)| *kind == EvidenceKind::Sbom));
+        }
+        let verdicts = self.verdicts_of(image.scope, &image.repository, &image.digest).await;
+        Ok(!verdicts.map_err(InternalFault::from)?.is_empty())
     }
 
     /// The scan and the verdict of each image of an artifact.
@@ -194,8 +210,9 @@ impl Registry {
             let state = self.scan_board().state(&image).cloned();
             let verdicts = self.verdicts_of(image.scope, name, &image.digest).await.map_err(InternalFault::from)?;
             let (verdict, state) = (verdicts.first(), state.as_ref());
-            let (scanned, shown) =
-                (verdict.map(|one| one.verdict.scanned), |at: Option<Timestamp>| at.map_or(Time::NEVER, time));
+            let scanned =
+                self.last_scanned((image.scope, name, &image.digest), verdict).await.map_err(InternalFault::from)?;
+            let shown = |at: Option<Timestamp>| at.map_or(Time::NEVER, time);
             scans.push(ImageScan {
                 digest: image.digest.to_string(),
                 platform,

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use protocol::record::ScopeId;
 use protocol::record::governed::ScanVerdict;
 use protocol::record::value::Value;
-use protocol::{Digest, Manifest};
+use protocol::{Digest, Manifest, RepositoryName, Timestamp};
 use scanners::{REPORT_MEDIA_TYPE, ScanReport, packages_digest, vuln_predicate};
 use storage::meta::{MetaError, StoredManifest};
 
@@ -44,9 +45,35 @@ impl ScanTarget {
     pub(super) fn sbom_name(&self) -> Digest {
         Digest::sha256(&[&self.scope.0, self.to_string().as_bytes()].concat())
     }
+
+    /// The name of the local row with the time of its last requested scan.
+    fn time_name(&self) -> String {
+        format!("scanned.{}", self.sbom_name())
+    }
 }
 
 impl Registry {
+    /// The time of an image's latest scan that this site knows of. A scan that finds the same writes no verdict.
+    pub(in crate::registry) async fn last_scanned(
+        &self,
+        (scope, repository, digest): (ScopeId, &RepositoryName, &Digest),
+        verdict: Option<&SiteVerdict>,
+    ) -> Result<Option<Timestamp>, MetaError> {
+        let Some(one) = verdict else { return Ok(None) };
+        let row = self.store.meta().local(self.scan_target(scope, repository, digest).time_name()).await?;
+        let confirmed = row.and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_be_bytes);
+        Ok(Some(one.verdict.scanned.max(Timestamp(confirmed))))
+    }
+
+    /// Stores the time of a requested scan that leaves the verdict as it is.
+    async fn confirm_verdict(&self, result: &ScanResult) -> Result<(), ScanFailure> {
+        if !result.is_requested {
+            return Ok(());
+        }
+        let row = (result.image.time_name(), Some(self.now().0.to_be_bytes().to_vec()));
+        self.store.meta().put_locals(vec![row]).await.map_err(failure)
+    }
+
     /// Keeps a result, also if the caller is dropped meanwhile. Returns whether the verdict now in force says the same.
     pub(super) async fn keep_result(&self, result: ScanResult) -> Result<bool, ScanFailure> {
         let this = self.clone();
@@ -68,6 +95,7 @@ impl Registry {
             && (newer.author != me && newer.verdict.scanner == report.scanner.name && newer.database > report.database)
         {
             log(&format!("the verdict of {} stays: its database is newer", newer.site));
+            self.confirm_verdict(&result).await?;
             return Ok(false);
         }
         self.announce_scanner(duty.scope, &result.engine).await?;
@@ -165,6 +193,7 @@ impl Registry {
             database: report.database,
             scanned: now,
             sbom,
+            gaps: report.gaps.clone(),
             ..ScanVerdict::default()
         };
         let found = Arc::clone(report);
@@ -178,8 +207,8 @@ impl Registry {
                 (false, Engine::Trivy(_)) => true,
                 (false, Engine::Adapter(_)) => report.database.since(one.database) < RESTATED_AFTER,
             };
-            let is_same = (&old.scanner, &old.findings, &old.omitted, old.sbom)
-                == (&verdict.scanner, &verdict.findings, &verdict.omitted, sbom);
+            let is_same = (&old.scanner, &old.findings, &old.omitted, &old.gaps, old.sbom)
+                == (&verdict.scanner, &verdict.findings, &verdict.omitted, &verdict.gaps, sbom);
             earlier.len() == 1 && is_same && is_current
         });
         let has_report = match unchanged.and_then(|one| one.verdict.report) {
@@ -196,6 +225,7 @@ impl Registry {
         let count: u32 = verdict.counts().values().map(|(all, _)| all).sum();
         if let Some(one) = unchanged.filter(|_| verdict.report.is_none()) {
             log(&format!("findings: {count}, the same as before"));
+            self.confirm_verdict(result).await?;
             if result.is_requested {
                 let kind = wire::webhooks::RegistryEventType::ScanningCompleted;
                 self.note_scan(kind, image, Self::scan_details(&one.verdict), None);
@@ -233,6 +263,9 @@ impl Registry {
             self.scan_changed(image);
         }
         let (_writing, me) = (self.scanning.writing.lock().await, self.store.meta().author());
+        if self.store.meta().local(image.time_name()).await.map_err(failure)?.is_some() {
+            self.store.meta().put_locals(vec![(image.time_name(), None)]).await.map_err(failure)?;
+        }
         let verdicts = self.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
         // A verdict may arrive before the record of its image, so only a delete counts. Each site tidies after itself, and
         // after sites that no longer scan.

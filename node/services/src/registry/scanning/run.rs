@@ -15,7 +15,7 @@ use super::results::ScanResult;
 use super::{SbomDocument, ScanFailure, ScanLog, ScanObstacle, ScanOutput, ScanTarget, ScanWants, failure};
 use crate::registry::Registry;
 use crate::registry::events::NotedEvent;
-use crate::registry::security::content::ContentClass;
+use crate::registry::security::content::{ContentClass, why_unscannable};
 
 /// The longest and the shortest wait for a scan to become due.
 const IDLE: Duration = Duration::from_secs(3600);
@@ -158,6 +158,9 @@ impl Registry {
                 (output, None)
             }
             Engine::Trivy(trivy) => {
+                if let Some(why) = why_unscannable(&manifest.1) {
+                    return Err(failure(format!("the image can't be scanned: {why}")));
+                }
                 log(&format!("scanning with Trivy {} at {}", trivy.version, self.mesh.name()));
                 // A verdict names the SBOM that it was made from, so a new SBOM is matched too.
                 let verdicts =
@@ -172,16 +175,14 @@ impl Registry {
                 }
                 let layout = self.lay_out(image, &manifest).await?;
                 let (run, java_index) = (self.trivy_run(log)?, self.database(DatabaseKind::JavaIndex));
+                let database = self.database(DatabaseKind::Vulnerabilities).filter(|_| wants.report);
                 let scan = async {
-                    let bytes =
-                        trivy.extract(layout, image.to_string(), java_index.as_deref(), run).await.map_err(failure)?;
-                    let mut matched = None;
-                    if wants.report {
-                        let database = self.database(DatabaseKind::Vulnerabilities).ok_or(ScanObstacle::NoDatabase)?;
-                        matched = Some(trivy.match_sbom(bytes.clone(), &database, run).await.map_err(failure)?);
-                    }
-                    let ((report, original), media_type) = (matched.unzip(), CYCLONEDX_MEDIA_TYPE);
-                    Ok((ScanOutput { report, sbom: Some(SbomDocument { media_type, bytes }) }, original))
+                    let named = (layout, image.to_string());
+                    let scanned = trivy.scan_image(named, database.as_deref(), java_index.as_deref(), run).await;
+                    let (bytes, matched) = scanned.map_err(failure)?;
+                    let (report, original) = matched.map(|it| (it.report, it.original)).unzip();
+                    let sbom = Some(SbomDocument { media_type: CYCLONEDX_MEDIA_TYPE, bytes });
+                    Ok((ScanOutput { report, sbom }, original))
                 };
                 self.within(time, Box::pin(scan)).await?
             }

@@ -13,7 +13,7 @@ use protocol::{Digest, RepositoryName};
 use storage::meta::StoredManifest;
 use wire::security::{PullObjection, PullOutcome};
 
-use super::content::{ContentClass, is_document};
+use super::content::{ContentClass, is_archive, is_document};
 use super::facts::{GuardedRepository, ManifestFacts};
 use super::judge::{Cause, Objection, Question};
 use super::memo::Memo;
@@ -75,7 +75,10 @@ pub(super) struct AdmissionHints {
 /// What a caller reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
+    /// A manifest, to sign or push it.
     Manifest,
+    /// A manifest, for any other purpose. A runtime that has the layers needs no more to start the image.
+    ManifestToRun,
     Layers,
 }
 
@@ -93,7 +96,11 @@ impl Standing {
         objection.refuses
             && objection.gate(&at.rules).is_none_or(|applied| match self {
                 Self::Puller => true,
-                Self::Pusher => applied.gate.bind_pushers && part == Part::Layers,
+                Self::Pusher => match part {
+                    Part::Manifest => false,
+                    Part::ManifestToRun => applied.is_switch(),
+                    Part::Layers => applied.gate.bind_pushers,
+                },
                 Self::Scanner => false,
             })
     }
@@ -141,7 +148,8 @@ impl Registry {
             self.note_witness(&at, &facts);
             return Ok(true);
         }
-        let caller = (self.standing(&at, permit.exempt_as()), Part::Manifest);
+        let part = if permit.may_be_to_run() { Part::ManifestToRun } else { Part::Manifest };
+        let caller = (self.standing(&at, permit.exempt_as()), part);
         served.objection = Box::pin(self.decide(&at, stored, caller, (facts, objections))).await?;
         Ok(true)
     }
@@ -158,8 +166,8 @@ impl Registry {
         let facts = self.facts(&at, &stored.digest, Some(stored)).await?.ok_or(ManifestError::Unknown)?;
         let objections = self.judge(&at, &facts, Question::Pull).await?;
         let standing = self.standing(&at, holder);
-        if facts.class == ContentClass::Evidence {
-            // No gate objects to it, so its blobs are judged as at a pull.
+        if facts.class == ContentClass::Evidence || (facts.class == ContentClass::Artifact && facts.is_runnable) {
+            // It needs no verdict, so its blobs are judged as at a pull.
             for blob in &facts.blobs {
                 Box::pin(self.judge_blob(&at, standing, blob)).await?;
             }
@@ -177,11 +185,13 @@ impl Registry {
     ) -> Result<Option<String>, ManifestError> {
         let (mut commits, mut has_fetched) = (self.store.meta().commits(), false);
         while facts.denied.is_none() && !objections.is_empty() {
+            let is_bound = |objection| part == Part::ManifestToRun && standing.is_bound(at, objection, part);
+            let waits = standing == Standing::Puller || objections.iter().any(is_bound);
             if !std::mem::replace(&mut has_fetched, true) {
                 // Only a pull fetches the signatures of an upstream; those of other sites come by themselves.
                 let wait = if at.is_enforced() || at.proxy.is_some() { EVIDENCE_WAIT } else { WARNING_WAIT };
                 self.try_evidence(at, &facts, wait).await;
-            } else if let Some(left) = self.ask_for_verdicts(at, &objections).filter(|_| standing == Standing::Puller) {
+            } else if let Some(left) = self.ask_for_verdicts(at, &objections).filter(|_| waits) {
                 tokio::select! {
                     _ = commits.changed() => {}
                     () = self.clock.sleep(left) => {}
@@ -343,7 +353,10 @@ impl Registry {
                     could_run |= facts.is_runnable;
                 }
                 (true, class) if at.opens_any_blob(class) => return Ok(()),
-                (true, _) => is_of_artifact = true,
+                (true, _) => {
+                    is_of_artifact = true;
+                    could_run |= facts.is_runnable;
+                }
                 (false, class) => {
                     is_of_refused_image |= class == ContentClass::Image;
                     refusal = refusal.or_else(|| Some(self.refusal(at, &facts, &objections)));
@@ -351,6 +364,12 @@ impl Registry {
             }
         }
         if is_of_artifact && !is_of_refused_image {
+            // podman would run an image whose layers are merely called parts of a model.
+            if is_bound && could_run && is_archive(&Box::pin(self.start_of_blob(at, blob)).await?) {
+                let message = "this blob is an archive that no scanner has read: its manifest calls it otherwise";
+                let advice = "push the image with the media type of a file system for this layer";
+                return Err(Self::bare_refusal(blob, "unscanned", message.into(), advice.into()).into());
+            }
             return Ok(());
         }
         if refusal.is_none() && Box::pin(self.denied_image_of(&at.rules, blob)).await?.is_some() {
@@ -360,7 +379,7 @@ impl Registry {
         }
         // podman would run an image whose layers are merely called signatures.
         if is_bound && could_run && refusal.is_none() {
-            is_evidence = Box::pin(self.is_document(at, blob)).await?;
+            is_evidence = is_document(&Box::pin(self.start_of_blob(at, blob)).await?);
         }
         let unnamed = || {
             let message = "this blob belongs to no image that has passed the project's gates at this site".to_owned();
@@ -369,8 +388,8 @@ impl Registry {
         refusal.or_else(|| (is_bound && !is_evidence).then(unnamed)).map_or(Ok(()), |refusal| Err(refusal.into()))
     }
 
-    /// Whether a blob is a document and no archive. It is fetched for that.
-    async fn is_document(&self, at: &GuardedRepository, blob: &Digest) -> Result<bool, ManifestError> {
+    /// The first 512 bytes of a blob. All of it is fetched for that.
+    async fn start_of_blob(&self, at: &GuardedRepository, blob: &Digest) -> Result<Vec<u8>, ManifestError> {
         let open = async {
             let Some(place) = &at.proxy else {
                 self.fetch.whole_blob(&at.repository, blob).await?;
@@ -385,7 +404,7 @@ impl Registry {
         let file = open.await.map_err(|why| unread(why.to_string()))?.file;
         let read = move || {
             let mut start = [0; 512];
-            file.read_full_at(&mut start, 0).map(|length| is_document(&start[..length]))
+            file.read_full_at(&mut start, 0).map(|length| start[..length].to_vec())
         };
         let read = self.scope.run_blocking("read the start of a blob", read).await.map_err(InternalFault::from)?;
         read.map_err(|why| unread(why.to_string()))

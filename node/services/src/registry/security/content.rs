@@ -33,27 +33,48 @@ const IMAGE_CONFIGURATIONS: [&str; 2] =
 const LEGACY: [&str; 3] = ["application/octet-stream", "application/json", "text/html"];
 const FILE_SYSTEMS: [&str; 2] = ["application/vnd.oci.image.", "application/vnd.docker."];
 
+/// Ends of the media types of layers that Trivy can't read, each with the reason.
+const UNREADABLE: [(&str, &str); 2] =
+    [("+encrypted", "its layers are encrypted"), (".nydus.blob.v1", "its layers are in the format of Nydus")];
+
+/// The magic numbers of gzip, bzip2, xz and zstd.
+const COMPRESSIONS: [&[u8]; 4] = [b"\x1f\x8b", b"BZh", b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd"];
+
 fn is_any(part: &Descriptor, types: &[&str]) -> bool {
     let kind = part.media_type.as_str();
     types.iter().any(|it| kind.get(..it.len()).is_some_and(|start| start.eq_ignore_ascii_case(it)))
 }
 
+/// Returns true if the media type of a layer says that it is a file system.
+fn is_file_system(layer: &Descriptor) -> bool {
+    is_any(layer, &LEGACY) || is_any(layer, &FILE_SYSTEMS)
+}
+
 /// Whether some runtime would unpack the layers of this manifest.
 pub(super) fn is_runnable(manifest: &Manifest) -> bool {
-    let unpacks = |layer: &Descriptor| is_any(layer, &LEGACY) || is_any(layer, &FILE_SYSTEMS);
     manifest.config().is_some_and(|config| {
-        is_any(config, &IMAGE_CONFIGURATIONS) || (is_any(config, &LEGACY) && manifest.layers().iter().all(unpacks))
+        is_any(config, &IMAGE_CONFIGURATIONS)
+            || (is_any(config, &LEGACY) && manifest.layers().iter().all(is_file_system))
     })
 }
 
-/// Whether the first 512 bytes of a blob are those of a document, and not of an archive. Every compression has a magic
-/// number that no document begins with, and a tar header has a checksum.
-pub(super) fn is_document(start: &[u8]) -> bool {
-    let text = start.strip_prefix(b"\xef\xbb\xbf").unwrap_or(start).trim_ascii_start();
-    let stated = start
-        .get(148..156)
-        .filter(|_| start.len() >= 512)
-        .and_then(|field| i64::from_str_radix(std::str::from_utf8(field).ok()?.trim_matches([' ', '\0']), 8).ok());
+/// The reason for which Trivy can't read an image, if its manifest shows one.
+pub(in crate::registry) fn why_unscannable(manifest: &Manifest) -> Option<&'static str> {
+    if manifest.required_blobs().count() < manifest.blobs().count() {
+        return Some("it has layers that registries do not distribute");
+    }
+    let has = |end: &str| manifest.layers().iter().any(|layer| layer.media_type.as_str().ends_with(end));
+    UNREADABLE.into_iter().find_map(|(end, why)| has(end).then_some(why))
+}
+
+/// Returns true if the first 512 bytes of a blob are those of an archive that a runtime could unpack. Every compression
+/// has a magic number, and a tar header has a checksum.
+pub(super) fn is_archive(start: &[u8]) -> bool {
+    let stated = start.get(148..156).filter(|_| start.len() >= 512).and_then(|field| {
+        // Go reads the field up to the first NUL after the padding.
+        let digits = field.split(|byte| matches!(byte, b' ' | 0)).find(|digits| !digits.is_empty())?;
+        i64::from_str_radix(std::str::from_utf8(digits).ok()?, 8).ok()
+    });
     let sum = |value: fn(u8) -> i64| {
         start
             .iter()
@@ -62,9 +83,16 @@ pub(super) fn is_document(start: &[u8]) -> bool {
             .map(|(at, byte)| if (148..156).contains(&at) { 32 } else { value(*byte) })
             .sum::<i64>()
     };
-    let is_tar =
-        stated.is_some_and(|stated| stated == sum(i64::from) || stated == sum(|byte| byte.cast_signed().into()));
-    text.first().is_some_and(|first| b"{[<#S".contains(first)) && !is_tar
+    stated.is_some_and(|stated| stated == sum(i64::from) || stated == sum(|byte| byte.cast_signed().into()))
+        || COMPRESSIONS.iter().any(|magic| start.starts_with(magic))
+        // zstd may begin with a skippable frame.
+        || matches!(start, [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..])
+}
+
+/// Returns true if the first 512 bytes of a blob are those of a text document.
+pub(super) fn is_document(start: &[u8]) -> bool {
+    let text = start.strip_prefix(b"\xef\xbb\xbf").unwrap_or(start).trim_ascii_start();
+    text.first().is_some_and(|first| b"{[<#S".contains(first)) && !is_archive(start)
 }
 
 /// What a manifest is.
@@ -76,23 +104,25 @@ pub enum ContentClass {
     Image,
     /// A signature, an attestation, an SBOM or a report. No gate applies, or nobody could verify an image.
     Evidence,
-    /// Anything else, such as a chart. It can be signed, but no scanner reads it.
+    /// Anything else, such as a chart or a model. It can be signed, but no scanner reads it.
     Artifact,
 }
 
 impl ContentClass {
     /// Classifies by what a runtime would make of the manifest. A `subject` or an `artifactType` changes nothing, because
-    /// runtimes ignore both.
+    /// runtimes ignore both. Models and WebAssembly modules may have the configuration of an image, but no layer that
+    /// calls itself an archive. Gates check that claim against the first bytes of each blob.
     #[must_use]
     pub fn of(manifest: &Manifest) -> Self {
         let layers = manifest.layers();
+        let is_packed = |layer: &Descriptor| is_file_system(layer) || layer.media_type.as_str().contains(".tar");
         if manifest.kind().is_index() {
             Self::Index
         } else if (!layers.is_empty() && layers.iter().all(|layer| is_any(layer, &EVIDENCE)))
             || manifest.config().is_some_and(|config| is_any(config, &[HARBOR_SBOM]))
         {
             Self::Evidence
-        } else if is_runnable(manifest) {
+        } else if is_runnable(manifest) && (layers.is_empty() || layers.iter().any(is_packed)) {
             Self::Image
         } else {
             Self::Artifact
@@ -136,7 +166,9 @@ mod tests {
         let (image, tar) = (IMAGE_CONFIGURATIONS[0], "application/vnd.oci.image.layer.v1.tar");
         for (config, layer, class) in [
             (image, tar, ContentClass::Image),
-            (image, "text/plain", ContentClass::Image),
+            (image, "application/vnd.example.rootfs.tar+zstd", ContentClass::Image),
+            (image, "application/vnd.ollama.image.model", ContentClass::Artifact),
+            (image, "application/vnd.module.wasm.content.layer.v1+wasm", ContentClass::Artifact),
             ("application/json", "application/octet-stream", ContentClass::Image),
             ("application/json", "text/plain", ContentClass::Artifact),
             ("application/vnd.cncf.helm.config.v1+json", tar, ContentClass::Artifact),
@@ -155,8 +187,15 @@ mod tests {
         let mut header = tar::Header::new_ustar();
         header.set_path("{").unwrap();
         header.set_cksum();
-        for archive in [header.as_bytes().as_slice(), b"\x1f\x8b\x08", b"\x28\xb5\x2f\xfd", b"BZh9", b""] {
-            assert!(!is_document(archive), "{archive:?}");
+        let mut padded = *header.as_bytes();
+        padded.copy_within(150..155, 148);
+        padded[153..156].copy_from_slice(b"\0x\xff");
+        let packed = [&b"\x1f\x8b\x08"[..], b"\x28\xb5\x2f\xfd", b"\x53\x2a\x4d\x18", b"BZh9", b"\xfd7zXZ\0"];
+        for archive in packed.into_iter().chain([&header.as_bytes()[..], &padded[..]]) {
+            assert!(is_archive(archive) && !is_document(archive), "{archive:?}");
+        }
+        for other in [&b""[..], b"GGUF", b"\0asm"] {
+            assert!(!is_archive(other) && !is_document(other), "{other:?}");
         }
         let digits = format!("{{\"a\":\"{}\"}}", "7".repeat(600));
         assert!([digits.as_str(), "\n<bom>", "SPDXVersion: SPDX-2.3"].iter().all(|text| is_document(text.as_bytes())));

@@ -10,7 +10,7 @@ use protocol::record::governed::GateMode;
 use protocol::{Digest, Manifest, RepositoryName};
 use storage::meta::StoredManifest;
 
-use super::content::{ContentClass, is_runnable};
+use super::content::{ContentClass, is_runnable, why_unscannable};
 use super::evidence::Attachment;
 use super::memo::Memo;
 use super::rules::ProjectRules;
@@ -80,6 +80,8 @@ pub(super) struct ManifestFacts {
     pub(super) class: ContentClass,
     /// Whether a runtime would unpack its layers. That is so of cosign's tags and buildx's attestations too.
     pub(super) is_runnable: bool,
+    /// The reason for which Trivy can't read it.
+    pub(super) unscannable: Option<&'static str>,
     /// Its digest, then those of the indexes whose bytes name it, directly or through another index.
     pub(super) digests: Vec<Digest>,
     /// The first denied digest among its own, its blobs and the indexes above it.
@@ -145,7 +147,7 @@ impl Registry {
         let (rules, class) = (&at.rules, ContentClass::of(&manifest));
         let blobs: Vec<_> = manifest.blobs().map(|blob| blob.digest).collect();
         let children = manifest.children().iter().map(|child| child.digest).collect();
-        let is_runnable = is_runnable(&manifest);
+        let (is_runnable, unscannable) = (is_runnable(&manifest), why_unscannable(&manifest));
         drop(manifest);
         let gates: Vec<_> = if class == ContentClass::Evidence { Vec::new() } else { at.gates().collect() };
         let is_judged = with_signatures || !gates.is_empty();
@@ -167,6 +169,7 @@ impl Registry {
         Ok(Some(ManifestFacts {
             class,
             is_runnable,
+            unscannable,
             digests,
             denied,
             blobs,

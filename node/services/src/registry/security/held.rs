@@ -69,6 +69,7 @@ impl Registry {
         objections.retain(|objection| match &objection.cause {
             Cause::Denied(_) => true,
             Cause::Gate(_, GateObjection::InGrace(..)) | Cause::Unverified(_) => false,
+            Cause::Gate(_, GateObjection::Unjudged(gap)) if !gap.is_total => false,
             Cause::Gate(gate, _) => holds(at, *gate),
         });
         Ok(Some((facts, objections)))

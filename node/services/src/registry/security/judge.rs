@@ -126,7 +126,8 @@ impl ManifestFacts {
                 .then_some(verdict)
         });
         let newest = attested.max_by_key(|verdict| verdict.scanned);
-        newest.map_or(ScanKnowledge::Unknown, |verdict| ScanKnowledge::Known(verdict, verdict.database))
+        let unknown = self.unscannable.map_or(ScanKnowledge::Unknown, ScanKnowledge::Unscannable);
+        newest.map_or(unknown, |verdict| ScanKnowledge::Known(verdict, verdict.database))
     }
 
     fn is_dismissed(&self, rules: &ProjectRules, applied: &AppliedGate, finding: &Finding, now: Timestamp) -> bool {
@@ -138,7 +139,7 @@ impl ManifestFacts {
             let Statement::Vex(all) = statement else { return false };
             let first = all.partition_point(|it| it.vulnerability < id);
             let mut of_it = all.iter().skip(first).take_while(|it| it.vulnerability == id);
-            of_it.any(|it| it.packages.is_empty() || it.packages.contains(&finding.package))
+            of_it.any(|it| it.covers(&finding.package, &finding.version))
                 && signers.any(|it| applied.trusts(it, TrustPurpose::Vex))
         })
     }
@@ -164,9 +165,11 @@ impl ManifestFacts {
                 exceptions: &exceptions,
                 is_dismissed: &|finding| self.is_dismissed(rules, applied, finding, now),
             };
+            // Harbor serves an image whose distribution its scanner does not know.
+            let only_warns = |it: &GateObjection| applied.is_switch() && matches!(it, GateObjection::Unjudged(_));
             found.extend(objections(gate, &facts, now).into_iter().map(|objection| Objection {
                 image,
-                refuses: mode == GateMode::Enforce && objection.refuses(gate),
+                refuses: mode == GateMode::Enforce && objection.refuses(gate) && !only_warns(&objection),
                 cause: Cause::Gate(at, objection),
             }));
             found.extend(is_unverified.then_some(Objection { image, cause: Cause::Unverified(at), refuses: false }));

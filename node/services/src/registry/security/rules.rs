@@ -60,6 +60,11 @@ impl AppliedGate {
         matches!(self.origin, GateOrigin::Floor)
     }
 
+    /// Returns true for one of Harbor's switches.
+    pub(super) const fn is_switch(&self) -> bool {
+        matches!(self.origin, GateOrigin::ContentTrust(_) | GateOrigin::PreventVulnerable(..))
+    }
+
     /// Whether a signer's word counts for this gate. A project can't add signers to the floor.
     pub(super) fn trusts(&self, signer: &TrustedSigner, purpose: TrustPurpose) -> bool {
         !signer.entry.revoked && signer.entry.purposes.contains(&purpose) && !(signer.in_project && self.is_floor())
@@ -202,7 +207,7 @@ impl ProjectRules {
         };
         let fingerprints: Vec<_> = rules.signers.iter().map(|signer| signer.fingerprint).collect();
         // The number is the layout of stored checks, so that those of another layout are made again.
-        let hashed = (2_u8, fingerprints, rules.reads_attestations());
+        let hashed = (3_u8, fingerprints, rules.reads_attestations());
         rules.signers_hash = blake3::hash(&protocol::canonical::encode(&hashed)).into();
         rules
     }

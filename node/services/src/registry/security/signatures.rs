@@ -136,6 +136,7 @@ fn statement(claim: Claim, subject: &Digest) -> Statement {
         scanner: report.scanner.name.clone(),
         database: if report.database == Timestamp(0) { report.generated } else { report.database },
         scanned: report.generated,
+        gaps: report.gaps.clone(),
         ..ScanVerdict::default()
     };
     // A statement does not say since when a finding is known, and each new one must not start a grace anew.

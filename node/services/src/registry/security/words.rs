@@ -193,6 +193,13 @@ pub(super) fn objection(
             let place = if is_narrowed { " at a site that the gate names in scanned_at" } else { "" };
             ("unscanned", format!("it has not been scanned{place}"), advice)
         }
+        Cause::Gate(_, GateObjection::Unscannable(why)) => {
+            ("unscanned", format!("it can't be scanned: {why}"), except_image("unscanned"))
+        }
+        Cause::Gate(_, GateObjection::Unjudged(gap)) => {
+            let advice = format!("remove the cause and scan it again, or {}", except_image("unscanned"));
+            ("unjudged", format!("it could not be fully judged: {}", gap.reason), advice)
+        }
         Cause::Gate(_, GateObjection::Outdated(database)) => {
             let message =
                 format!("its scan rests on a vulnerability database of {}, which is too old", moment(*database));

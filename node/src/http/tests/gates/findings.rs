@@ -117,10 +117,15 @@ async fn statements_of_others_count_only_for_what_their_signer_is_trusted_for() 
     let product = json!({ "@id": format!("pkg:oci/app@{}", image.digest) });
     let statement = json!({ "vulnerability": { "name": "CVE-2099-7" }, "products": [product], "status": "not_affected", "justification": "component_not_present" });
     let vex = json!({ "@context": "https://openvex.dev/ns/v0.2.0", "timestamp": "2026-01-01T00:00:00Z", "statements": [statement] });
+    let of_version = |version: &str| {
+        let products = [format!("pkg:apk/alpine/zlib@{version}")];
+        json!({ "statements": [{ "vulnerability": "CVE-2099-7", "products": products, "status": "fixed" }] })
+    };
     for (key, kind, predicate, expected) in [
         (1, signatures::VULN_PREDICATE, &scan, Some("has not been scanned")),
         (2, signatures::VULN_PREDICATE, &scan, Some("CVE-2099-7")),
         (2, "https://openvex.dev/ns", &vex, Some("CVE-2099-7")),
+        (3, "https://openvex.dev/ns", &of_version("2"), Some("CVE-2099-7")),
         (3, "https://openvex.dev/ns", &vex, None),
     ] {
         edge.attach_bundle("shop/app", &image, &TestKey::from_seed(key).attest(&image.digest, kind, predicate)).await;

@@ -4,9 +4,10 @@ mod caches;
 mod findings;
 mod held;
 mod signed;
+mod unjudged;
 mod ways;
 
-use protocol::record::governed::{Finding, ScanVerdict, Severity};
+use protocol::record::governed::{Finding, ScanGap, ScanVerdict, Severity};
 use protocol::record::value::Value as RecordValue;
 use protocol::{Digest, RepositoryName, Timestamp};
 use serde_json::{Value, json};
@@ -140,6 +141,10 @@ impl Edge {
 
     /// Writes a verdict as a scanning site does. With an age in days, the image has a critical finding of that age.
     pub(super) async fn verdict(&self, repository: &str, image: &Digest, age: Option<u64>) {
+        self.verdict_with_gaps(repository, image, age, Vec::new()).await;
+    }
+
+    async fn verdict_with_gaps(&self, repository: &str, image: &Digest, age: Option<u64>, gaps: Vec<ScanGap>) {
         let (registry, repository) = (&self.app.parts.registry, repository.parse::<RepositoryName>().unwrap());
         let scope = registry.directory().read_in_test(|book| book.project(&repository.project()).unwrap().scope);
         let now = registry.now();
@@ -156,6 +161,7 @@ impl Edge {
             scanner: "test".into(),
             database: Timestamp(now.0 - DAY),
             scanned: now,
+            gaps,
             ..ScanVerdict::default()
         };
         let verdict = RecordValue::Verdict(verdict.with_findings(age.map(finding).into_iter().collect(), None));

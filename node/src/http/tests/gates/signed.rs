@@ -123,3 +123,29 @@ async fn harbors_switch_asks_for_a_signature_and_verifies_it_once_a_signer_is_tr
     edge.amend("/projects/shop", json!({ "metadata": { "enable_content_trust": "true" } })).await;
     assert!(edge.refusal(1).await.contains("no trusted notation signature"));
 }
+
+#[tokio::test]
+async fn harbors_switches_refuse_a_pusher_the_manifest_except_to_sign_or_push() {
+    let edge = shop().await;
+    let image = edge.runnable("shop/app", Some("1"), "one").await;
+    edge.verdict("shop/app", &image.digest, Some(0)).await;
+    let for_pull = edge.token(&dev(), "repository:shop/app:pull").await;
+    let for_push = edge.token(&dev(), "repository:shop/app:pull,push").await;
+    for (signed, clean) in [("true", "false"), ("false", "true")] {
+        let metadata = json!({ "enable_content_trust_cosign": signed, "prevent_vul": clean });
+        edge.amend("/projects/shop", json!({ "metadata": metadata })).await;
+        for (method, who, agent, status) in [
+            ("GET", &dev(), "containerd/v1.7.0", 403),
+            ("HEAD", &for_pull, "containerd/v1.7.0", 403),
+            ("GET", &for_push, "containerd/v1.7.0", 403),
+            ("HEAD", &for_push, "containerd/v1.7.0", 200),
+            ("GET", &for_pull, "cosign/v3.0.4", 200),
+            ("GET", &dev(), "notation/1.3.2", 200),
+            ("GET", &till(), "cosign/v3.0.4", 403),
+        ] {
+            let headers = format!("{who}User-Agent: {agent}\r\n");
+            let answer = edge.send(method, "/v2/shop/app/manifests/1", &headers, b"").await;
+            assert_eq!(answer.status, status, "{method} {agent} {metadata}");
+        }
+    }
+}

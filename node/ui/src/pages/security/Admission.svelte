@@ -20,6 +20,7 @@
     grace: 'finding',
     unsigned: 'unsigned',
     unscanned: 'unscanned',
+    unjudged: 'unscanned',
     outdated: 'unscanned',
   };
   const repository = $derived(place.repository);

@@ -57,6 +57,7 @@
         />
         <Figure label={t.scanned} value={count(all.scanned_cnt)} note={t.scannedNote(all.total_artifact)} />
       </div>
+      {#if all.not_judged_cnt}<Notice tone="warning">{t.notJudged(all.not_judged_cnt)}</Notice>{/if}
       {#if all.unlisted_cnt}<Notice tone="info">{words.scan.unlisted(all.unlisted_cnt)}</Notice>{/if}
       <Card>
         <PagedTable

@@ -52,9 +52,12 @@
         {/if}
         {#if scan?.verdict}
           {const verdict = $derived(scan.verdict)}
+          {#each verdict.not_judged ?? [] as reason, index (index)}
+            <Notice tone="warning">{t.notJudgedText(reason)}</Notice>
+          {/each}
           <dl class="facts">
             <dt>{words.findings.title}</dt>
-            <dd><SeverityCounts counts={verdict.findings ?? {}} /></dd>
+            <dd><SeverityCounts counts={verdict.findings ?? {}} gaps={verdict.not_judged} /></dd>
             <dt>{t.scanner}</dt>
             <dd>{verdict.scanner}</dd>
             <dt>{t.site}</dt>

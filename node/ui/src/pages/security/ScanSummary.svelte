@@ -13,12 +13,12 @@
   const t = words.scan;
   const scan = $derived(Object.values(artifact.scan_overview ?? {}).at(0));
   const phase = $derived(scan && entry(t.phases, scan.scan_status));
-  const isCounted = $derived(scan?.scan_status === 'Success' || !!scan?.summary?.total);
+  const isCounted = $derived(scan?.scan_status === 'Success' || !!scan?.summary?.total || !!scan?.not_judged);
 </script>
 
 {#if scan}
   <a class="row tight" href={artifactLink(artifact.repository_name, artifact.digest, { tab: 'findings' })}>
-    {#if isCounted && scan.summary}<SeverityCounts counts={scan.summary.summary} most={2} />{/if}
+    {#if isCounted && scan.summary}<SeverityCounts counts={scan.summary.summary} gaps={scan.not_judged} most={2} />{/if}
     {#if phase}
       <Status tone={scan.scan_status === 'Error' ? 'warning' : 'neutral'}>{phase}</Status>
     {:else if !isCounted || !scan.summary}

@@ -5,7 +5,13 @@
   import t from '@text/security';
   import { SEVERITIES, SEVERITY_TONES, severityOf } from './security';
 
-  let { counts, most = SEVERITIES.length }: { counts: Record<string, number>; most?: number } = $props();
+  interface Props {
+    counts: Record<string, number>;
+    /** The reasons for which parts were not judged. With any, it is not called clean. */
+    gaps?: string[];
+    most?: number;
+  }
+  let { counts, gaps = [], most = SEVERITIES.length }: Props = $props();
 
   const found = $derived(
     Object.entries(counts)
@@ -22,7 +28,10 @@
       <span class="nowrap">{t.scan.counted(count(number), t.severities[severity])}</span>
     </Badge>
   {:else}
-    <Badge tone="good">{t.scan.clean}</Badge>
+    {#if !gaps.length}<Badge tone="good">{t.scan.clean}</Badge>{/if}
   {/each}
   {#if rest}<span class="muted small" title={t.scan.othersTitle(rest)}>{t.scan.others(rest)}</span>{/if}
+  {#if gaps.length}
+    <Badge tone="warning"><span class="nowrap" title={gaps.join('\n')}>{t.scan.notJudged}</span></Badge>
+  {/if}
 </span>

@@ -54,6 +54,6 @@
       </LocalTable>
     {/snippet}
   </Load>
-{:else}
+{:else if !verdict.not_judged}
   <p class="muted">{words.scan.cleanText}</p>
 {/if}
