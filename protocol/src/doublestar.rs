@@ -15,6 +15,27 @@ enum Token {
     One(bool, Vec<(char, char)>),
 }
 
+impl Token {
+    /// Whether it stands for this one character.
+    fn fits(&self, byte: u8) -> bool {
+        match self {
+            Self::Star => false,
+            Self::Literal(literal) => *literal == byte,
+            Self::One(is_negated, ranges) => {
+                ranges.iter().any(|(low, high)| (*low..=*high).contains(&char::from(byte))) != *is_negated
+            }
+        }
+    }
+
+    fn spellings(&self, alphabet: &str) -> Vec<String> {
+        match self {
+            Self::Star => vec!["*".into()],
+            Self::Literal(literal) => vec![char::from(*literal).into()],
+            Self::One(..) => alphabet.bytes().filter(|byte| self.fits(*byte)).map(|it| char::from(it).into()).collect(),
+        }
+    }
+}
+
 /// `None` is `**`.
 type Component = Option<Vec<Token>>;
 
@@ -69,6 +90,33 @@ impl Doublestar {
     /// The patterns that its braces give.
     pub fn expanded(&self) -> impl Iterator<Item = &str> {
         self.alternatives.iter().map(|(text, _)| text.as_str())
+    }
+
+    /// The same pattern for [`crate::pattern::matches`]: one text for each character of `alphabet` that a `?` or a class
+    /// admits, and for each `**/` one with it and one without. `None` if those are more than `most`.
+    pub(crate) fn with_stars_only(&self, alphabet: &str, most: usize) -> Option<Vec<String>> {
+        let mut all = Vec::new();
+        for (_, components) in self.alternatives.iter().rev() {
+            let mut texts = vec![String::new()];
+            for (at, component) in components.iter().enumerate() {
+                let slash = if at + 1 < components.len() { "/" } else { "" };
+                let choices: Vec<Vec<String>> = match component {
+                    None if slash.is_empty() => vec![vec!["**".into()]],
+                    None => vec![vec!["**/".into(), String::new()]],
+                    Some(tokens) => {
+                        tokens.iter().map(|token| token.spellings(alphabet)).chain([vec![slash.into()]]).collect()
+                    }
+                };
+                for ends in choices {
+                    if all.len() + texts.len() * ends.len() > most {
+                        return None;
+                    }
+                    texts = texts.iter().flat_map(|text| ends.iter().map(move |end| format!("{text}{end}"))).collect();
+                }
+            }
+            all.extend(texts);
+        }
+        Some(all)
     }
 
     /// How many patterns its braces give.
@@ -174,14 +222,7 @@ fn read_class(class: &str) -> Token {
 
 /// Names and tags are ASCII.
 fn matches_part(tokens: &[Token], part: &str) -> bool {
-    let fits = |token: &Token, byte: &u8| match token {
-        Token::Star => false,
-        Token::Literal(literal) => literal == byte,
-        Token::One(is_negated, ranges) => {
-            ranges.iter().any(|(low, high)| (*low..=*high).contains(&char::from(*byte))) != *is_negated
-        }
-    };
-    wildcard(tokens, part.as_bytes(), |token| *token == Token::Star, fits)
+    wildcard(tokens, part.as_bytes(), |token| *token == Token::Star, |token, byte| token.fits(*byte))
 }
 
 /// Matches a sequence against a pattern with stars, going back only to the last star.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::json;
 use wire::content::{Artifact as ArtifactInfo, Repository as RepositoryInfo, RepositoryReq, Tag, TagReq};
 use wire::project::Project;
@@ -165,10 +166,7 @@ impl Artifact {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let node = session.connection()?;
         match self {
-            Self::List { name } => {
-                let artifacts = node.read_all(&format!("{}/artifacts", repository(name)?))?;
-                session.print_list(&ARTIFACTS, &artifacts)
-            }
+            Self::List { name } => session.print_list(&ARTIFACTS, &artifacts(&node, name)?),
             Self::Show { name } => {
                 session.print_item(&ARTIFACT, &node.read(&format!("{}?with_label=true", artifact(name)?))?)
             }
@@ -232,6 +230,16 @@ fn platforms(artifact: &ArtifactInfo) -> String {
     joined(all.iter().map(String::as_str), " ")
 }
 
+/// The artifacts of a repository. The API lists none for a misspelt name, which is an error here.
+fn artifacts<T: DeserializeOwned + PartialEq>(node: &Connection, name: &str) -> Result<Vec<Received<T>>, Failure> {
+    let path = repository(name)?;
+    let all = node.read_all(&format!("{path}/artifacts"))?;
+    match all.is_empty().then(|| node.get::<serde_json::Value>(&path)) {
+        Some(Err(failure)) if failure.code == Code::NotFound => Err(failure),
+        _ => Ok(all),
+    }
+}
+
 fn copy(node: &Connection, from: &str, to: &str) -> Result<(), Failure> {
     image(from)?;
     node.post_empty(&format!("{}/artifacts?from={}", repository(to)?, segment(from)))
@@ -262,7 +270,7 @@ fn tags(node: &Connection, name: &str) -> Result<(Vec<Received<Tag>>, bool), Fai
     let path = format!("{}/artifacts", repository(name)?);
     let mut tags = BTreeMap::new();
     let named = |tag: Received<Tag>| (tag.name.clone(), tag);
-    for artifact in node.read_all::<Tagged>(&path)? {
+    for artifact in artifacts::<Tagged>(node, name)? {
         tags.extend(artifact.typed.tags.into_iter().map(named));
     }
     let names = match names(node, name) {

@@ -66,7 +66,7 @@ pub(super) enum JobCommand {
     Schedule {
         /// The kind of job.
         kind: Option<String>,
-        /// An interval such as 12h, six cron fields in UTC (seconds first), `off`, or `default` for the configured schedule.
+        /// An interval such as 12h, five or six cron fields in UTC, `off`, or `default` for the configured schedule.
         when: Option<String>,
         /// A parameter of the scheduled jobs. Can be repeated. Replaces all earlier parameters.
         #[arg(long, value_name = "NAME=VALUE", value_parser = parameter, requires = "when")]

@@ -58,6 +58,7 @@ mod transport;
 mod typed;
 mod user;
 mod wait;
+mod warnings;
 mod webhook;
 pub mod welcome;
 mod why;
@@ -84,6 +85,7 @@ pub use mirror::{ADDRESS, MIRROR_ADDRESS};
 use nearby::Place;
 pub use nearby::WAITING;
 use terminal::{Format, Terminal};
+use warnings::NodeWarnings;
 
 /// What the program gives to the commands. Made by `app`.
 #[derive(Clone)]
@@ -307,6 +309,7 @@ pub struct Session<'a> {
     host: &'a CommandHost,
     global: &'a Global,
     terminal: Terminal,
+    warnings: NodeWarnings,
 }
 
 /// The configuration keys of a command that only has to find the data directory.
@@ -371,7 +374,7 @@ impl Session<'_> {
             Place::There(url) => Connection::remote(url, self.global),
             Place::Here(data) => Connection::local(data)?.with_login(self.global),
         }
-        .map(|connection| connection.at(self.global.site.as_deref()))
+        .map(|connection| connection.at(self.global.site.as_deref()).reporting_to(&self.warnings))
     }
 
     /// Refuses `--server` for what only this machine can do.
@@ -397,8 +400,12 @@ pub fn main(host: &CommandHost) -> ExitCode {
 
 /// Runs one command.
 pub fn run(cli: &Cli, host: &CommandHost, terminal: Terminal) -> Exit {
-    let mut session = Session { host, global: &cli.global, terminal };
-    match dispatch(&cli.command, &mut session) {
+    let mut session = Session { host, global: &cli.global, terminal, warnings: NodeWarnings::default() };
+    let outcome = dispatch(&cli.command, &mut session);
+    for warning in session.warnings.take() {
+        session.terminal.warn(&warning);
+    }
+    match outcome {
         Ok(exit) => exit,
         Err(failure) => {
             session.terminal.failure(&failure);

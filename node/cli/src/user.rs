@@ -22,7 +22,7 @@ const COLUMNS: [Field<UserResp>; 8] = [
     ("NAME", |user| user.username.clone()),
     ("EMAIL", |user| user.email.clone()),
     ("REAL NAME", |user| user.realname.clone()),
-    ("ADMIN", |user| yes_no(user.sysadmin_flag)),
+    ("ADMIN", |user| yes_no(user.sysadmin_flag || user.admin_role_in_auth)),
     ("DISABLED", |user| yes_no(user.disabled)),
     ("ID", |user| user.user_id.to_string()),
     ("CREATED", |user| when(user.creation_time)),

@@ -68,7 +68,7 @@ pub struct ScheduleTask {
     pub vendor_type: String,
     /// Always -1: each kind has one schedule.
     pub vendor_id: i64,
-    /// Six cron fields, or `@every` and an interval.
+    /// Cron fields, or `@every` and an interval.
     pub cron: String,
     pub update_time: Time,
 }

@@ -155,7 +155,7 @@ pub struct JobSchedule {
     pub kind: String,
     /// What jobs of this kind do.
     pub summary: String,
-    /// `off`, an interval such as `12h`, or six cron fields in UTC.
+    /// `off`, an interval such as `12h`, or five or six cron fields in UTC.
     pub when: String,
     pub parameters: JobParameters,
     /// Whether the schedule comes from the node's configuration.
@@ -172,7 +172,7 @@ pub struct JobSchedule {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JobScheduleRequest {
-    /// `off`, an interval such as `12h`, or six cron fields in UTC.
+    /// `off`, an interval such as `12h`, or five or six cron fields in UTC.
     pub when: String,
     /// Absent: the parameters stay as they are.
     pub parameters: Option<JobParameters>,

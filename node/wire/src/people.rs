@@ -15,7 +15,9 @@ pub struct UserResp {
     pub comment: String,
     pub user_id: i64,
     pub username: String,
+    /// Whether the account was made an administrator here.
     pub sysadmin_flag: bool,
+    /// Whether it is an administrator through a group of its directory or provider instead.
     pub admin_role_in_auth: bool,
     /// Portolan only: whether the account is disabled.
     pub disabled: bool,

@@ -112,7 +112,7 @@ pub struct PreheatMetrics {
 /// How far all sites are with a policy now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PreheatExecution {
-    /// The id of the policy.
+    /// The id of a start by hand, or that of the policy for its own trigger.
     pub id: u32,
     pub vendor_type: String,
     pub vendor_id: u32,
@@ -120,7 +120,7 @@ pub struct PreheatExecution {
     pub status_message: String,
     pub metrics: PreheatMetrics,
     pub trigger: String,
-    /// When the policy was last changed.
+    /// When it was started by hand, or else when the policy was last changed.
     pub start_time: Time,
 }
 

@@ -64,7 +64,7 @@ pub struct ReplicationPolicy {
     pub labels: Vec<String>,
     /// Short field: an artifact with all these labels is left out.
     pub except_labels: Vec<String>,
-    /// Short field: `manual`, `event`, or six cron fields.
+    /// Short field: `manual`, `event`, or five or six cron fields.
     pub when: String,
     /// Short field: `dest_namespace_replace_count` as text, with `all` for -1.
     pub flatten: String,
@@ -123,7 +123,7 @@ pub struct ReplicationPolicyReq {
     pub labels: Option<Vec<String>>,
     /// Short field: an artifact with all these labels is left out.
     pub except_labels: Option<Vec<String>>,
-    /// Short field: `manual`, `event`, or six cron fields.
+    /// Short field: `manual`, `event`, or five or six cron fields.
     pub when: Option<String>,
     /// Short field: a number, or `all`.
     pub flatten: Option<String>,
@@ -158,7 +158,7 @@ pub struct ReplicationTrigger {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ReplicationTriggerSettings {
-    /// Six cron fields, in UTC.
+    /// Five or six cron fields, in UTC.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cron: Option<String>,
 }

@@ -88,7 +88,7 @@ fn changes_in_the_directory_take_effect_without_a_log_in() {
     connect(&node, "corp", &ldap, &format!("--refresh 1s --admin-group {}", group("admins")));
     map(&node, "staff", "team", "developer");
     let client = Client::new(&node, "ada", ADA);
-    let (tried, is_admin) = (binds(&ldap, "ada"), || run(&node, "user show ada")["sysadmin_flag"] == true);
+    let (tried, is_admin) = (binds(&ldap, "ada"), || run(&node, "user show ada")["admin_role_in_auth"] == true);
 
     ldap.modify(&group("devs"), "delete", "member", &person("ada"));
     until("the role to end", || !client.may_push());
@@ -97,6 +97,7 @@ fn changes_in_the_directory_take_effect_without_a_log_in() {
     ldap.modify(&group("staff"), "add", "member", &person("ada"));
     ldap.modify(&group("admins"), "add", "member", &person("ada"));
     until("the roles to begin", || client.may_push() && is_admin());
+    assert_eq!(run(&node, "user show ada")["sysadmin_flag"], false, "nobody has appointed her");
     ldap.modify(&group("admins"), "delete", "member", &person("ada"));
     until("the administrator to be none", || !is_admin());
     assert!(!client.is_logged_in(), "a lesser right ends the log-ins");
@@ -112,7 +113,7 @@ fn changes_in_the_directory_take_effect_without_a_log_in() {
     assert_eq!([flag(true), flag(false)], [200, 403]);
     ldap.modify(&group("admins"), "delete", "member", &person("ada"));
     until("the end of the group", || {
-        assert!(is_admin());
+        assert_eq!(run(&node, "user show ada")["sysadmin_flag"], true);
         flag(false) == 200
     });
 

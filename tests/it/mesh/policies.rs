@@ -62,7 +62,7 @@ fn a_policy_is_checked_applied_and_rolled_back_by_system_administrators() {
         ("--to|hq,shop", "repeat the flag"),
         ("--to|region==eu", "names or labels"),
         ("--platform|linux/x86_64", "linux/amd64"),
-        ("--tag|v[0-9]", "only wildcard"),
+        ("--tag|v[0-9", "is not closed"),
         ("--repository|app:v1", "without project and tag"),
         ("--rate|5", "add a unit"),
         ("--pushed-within|14", "such as 14d"),
@@ -84,7 +84,7 @@ fn a_policy_is_checked_applied_and_rolled_back_by_system_administrators() {
 
     let file = node.data().join("../policies.yaml").display().to_string();
     let text = "projects:\n  - name: vault\n    policies:\n      - { name: keep, tags: ['v*'], rate: 20Mbit/s, \
-                monthly_bytes: 1.5GB, pushed_within: 48h, mode: On-Pull }\n";
+                except_tags: ['*-{a,b}[12]'], monthly_bytes: 1.5GB, pushed_within: 48h, mode: On-Pull }\n";
     std::fs::write(&file, text).unwrap();
     said(&node, &["apply", "-f", &file, "--yes"]);
     let again = said(&node, &["apply", "-f", &file, "--dry-run"]);

@@ -53,7 +53,7 @@ fn groups_and_a_refusal_follow_the_provider_without_a_log_in() {
     node.stop();
     node.restart();
     let is_administrator =
-        || node.admin().get(&format!("/api/v2.0/users/{}", ada["user_id"])).json()["sysadmin_flag"] == true;
+        || node.admin().get(&format!("/api/v2.0/users/{}", ada["user_id"])).json()["admin_role_in_auth"] == true;
     provider.person("u1", "ada", &[]);
     wait::until("the loss of the group", SOON, || (!pulls(&node, "ada", &key)).then_some(()));
     provider.person("u1", "ada", &["root"]);
@@ -231,7 +231,7 @@ fn a_providers_administrator_ends_with_the_group_and_is_no_robots_to_change() {
     provider.person("u2", "ben", &["root", "ops"]);
     provider.person("u3", "cid", &[]);
     let [ada, ben, cid] = ["u1", "u2", "u3"].map(|id| logged_in(&node, &provider, id).1["user_id"].clone());
-    let administers = |id: &Value| admin.get(&format!("/api/v2.0/users/{id}")).json()["sysadmin_flag"] == true;
+    let administers = |id: &Value| admin.get(&format!("/api/v2.0/users/{id}")).json()["admin_role_in_auth"] == true;
     let access =
         json!([{ "kind": "system", "namespace": "/", "access": [{ "resource": "user", "action": "delete" }] }]);
     let clerk = json!({ "name": "clerk", "level": "system", "duration": -1, "permissions": access });

@@ -15,8 +15,8 @@ use crate::role::{pairs, words_of};
 use crate::transport::raw;
 use services::directory::{DirectoryError, origin};
 use services::registry::governed::{
-    FieldInput, FieldSpec, KindSpec, read_date, read_period, read_retention_period, show_date, show_period,
-    show_retention_period,
+    FieldInput, FieldSpec, KindSpec, expand_patterns, read_date, read_period, read_retention_period, show_date,
+    show_period, show_retention_period,
 };
 
 fn fields_of(spec: &KindSpec) -> impl Iterator<Item = &FieldSpec> {
@@ -33,6 +33,15 @@ pub(super) fn wanted(spec: &KindSpec, mut item: Fields) -> Result<Fields, Failur
     for field in fields_of(spec) {
         let Some(Value::String(text)) = item.get_mut(field.key) else { continue };
         *text = as_shown(field, text).map_err(|error| Failure::new(Code::Usage, error.to_string()))?;
+    }
+    if [RecordKind::GATE, RecordKind::PLACEMENT].contains(&spec.record) {
+        for field in fields_of(spec).filter(|field| matches!(field.input, FieldInput::Set(_))) {
+            if item.get(field.key).is_some_and(Value::is_array) {
+                let stored = expand_patterns(field.key, &texts(&item, field.key));
+                let stored = stored.map_err(|error| Failure::new(Code::Usage, error.to_string()))?;
+                item.insert(field.key.into(), json!(BTreeSet::from_iter(stored)));
+            }
+        }
     }
     if spec.record == RecordKind::WEBHOOK && item.contains_key("event_types") {
         let types = RegistryEventType::read_all(texts(&item, "event_types").iter().map(String::as_str));

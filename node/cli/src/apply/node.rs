@@ -46,7 +46,7 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
             let name = raw(&one, "/username");
             // The first account can't be pruned, and a file does not list the people of a source.
             if (one["user_id"] != 1 && one["identity"].is_null()) || named(Kind::User, &name) {
-                let admin = json!(one["sysadmin_flag"] == true);
+                let admin = json!(one["sysadmin_flag"] == true || one["admin_role_in_auth"] == true);
                 let (disabled, login_at) = (json!(one["disabled"] == true), json!(one["login_at"].as_array()));
                 let more = [("admin", admin), ("disabled", disabled), ("login_at", login_at), ignore_pulls(&one)];
                 put(Kind::User, None, name, of(&one, &["email", "realname", "comment"], more));

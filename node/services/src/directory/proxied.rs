@@ -8,6 +8,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use protocol::Tag;
+use protocol::pattern::{NAME_ALPHABET, expand};
 use protocol::record::governed::Metadata;
 use protocol::record::value::ProjectSettings;
 
@@ -53,7 +54,7 @@ const REGEX: &str = "regex";
 /// Most upstreams of a project.
 const MAX_UPSTREAMS: usize = 8;
 /// Most patterns or platforms under one name.
-const MAX_WORDS: usize = 32;
+const MAX_WORDS: usize = 64;
 
 /// When an upstream is asked what a tag names though something is here.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -135,6 +136,30 @@ fn words(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
+/// A list of patterns of repositories, expanded.
+fn repository_patterns(text: &str) -> Result<Vec<String>, String> {
+    // The commas of the list and those within braces mean the same.
+    let listed = if text.contains('{') { vec![format!("{{{text}}}")] } else { words(text) };
+    let patterns = expand(&listed, NAME_ALPHABET)?;
+    if patterns.len() > MAX_WORDS {
+        return Err(format!("at most {MAX_WORDS} patterns are allowed, with braces, classes and ? expanded"));
+    }
+    patterns.iter().try_for_each(|pattern| check_pattern(pattern)).map_err(|error| error.to_string())?;
+    Ok(patterns)
+}
+
+/// Whether a filter is stored as it was typed, because it may be a regular expression: `app[0-9]` is valid in both syntaxes.
+fn may_be_expression(text: &str) -> bool {
+    words(text).iter().any(|pattern| check_pattern(pattern).is_err()) && Expression::read(text.trim()).is_ok()
+}
+
+/// The patterns of a stored filter of the kind `doublestar`.
+fn filter_patterns(text: &str) -> Vec<String> {
+    // Stored star patterns keep their meaning. One that can't be read matches no name.
+    let is_typed = text.contains(['{', '[', '?']);
+    if is_typed { repository_patterns(text).unwrap_or_else(|_| vec![text.to_owned()]) } else { words(text) }
+}
+
 impl ProxySettings {
     /// How a project is set; `None` when it stands for itself.
     #[must_use]
@@ -151,7 +176,7 @@ impl ProxySettings {
         Some(Self {
             upstreams,
             freshness: text(FRESHNESS).and_then(|text| text.parse().ok()).unwrap_or_default(),
-            allow: if expression.is_some() { Vec::new() } else { list(ALLOW) },
+            allow: text(ALLOW).filter(|_| expression.is_none()).map(filter_patterns).unwrap_or_default(),
             expression,
             deny: list(DENY),
             immutable: list(IMMUTABLE),
@@ -191,13 +216,12 @@ impl ProxySettings {
             ALLOW_KIND if matches!(value, "doublestar" | REGEX) => Ok(value.to_owned()),
             ALLOW_KIND => Err(refused("the pattern syntax must be doublestar or regex".into())),
             // Which of the two it is to be, the project as a whole says: see `check`.
-            ALLOW if list.iter().any(|pattern| check_pattern(pattern).is_err()) => {
-                Expression::read(value.trim()).map(|_| value.trim().to_owned()).map_err(refused)
-            }
-            ALLOW | DENY => {
-                list.iter().try_for_each(|pattern| check_pattern(pattern))?;
-                Ok(list.join(","))
-            }
+            ALLOW if may_be_expression(value) => Ok(value.trim().to_owned()),
+            ALLOW => repository_patterns(value).map(|patterns| patterns.join(",")).map_err(|why| {
+                let other = Expression::read(value.trim()).err();
+                refused(other.map_or_else(|| why.clone(), |other| format!("as doublestar: {why}; as regex: {other}")))
+            }),
+            DENY => repository_patterns(value).map(|patterns| patterns.join(",")).map_err(refused),
             IMMUTABLE => {
                 // What remains of the pattern without its stars has to be of what tags are made of.
                 let good = |word: &&String| word.replace('*', "x").parse::<Tag>().is_ok();
@@ -256,9 +280,15 @@ fn expression(metadata: &Metadata) -> Result<Option<Expression>, String> {
 
 /// Whether the filter is written as the project says.
 fn check_filter(metadata: &Metadata) -> Result<(), DirectoryError> {
-    let is_regex = expression(metadata).map_err(|why| DirectoryError::Invalid(format!("{ALLOW}: {why}")))?.is_some();
-    let patterns = metadata.get(ALLOW).map(|text| words(text)).unwrap_or_default();
-    if is_regex { Ok(()) } else { patterns.iter().try_for_each(|pattern| check_pattern(pattern)) }
+    let refused = |why: String| DirectoryError::Invalid(format!("{ALLOW}: {why}"));
+    let text = metadata.get(ALLOW).map_or("", String::as_str);
+    if expression(metadata).map_err(refused)?.is_none() {
+        filter_patterns(text).iter().try_for_each(|pattern| check_pattern(pattern))
+    } else if text.contains(',') && !may_be_expression(text) {
+        Err(refused(format!("a list of patterns is no regular expression: set {ALLOW_KIND} to doublestar")))
+    } else {
+        Ok(())
+    }
 }
 
 /// Whether a project may be set so, with the upstreams there are. Those it had `before` may be gone meanwhile.
@@ -302,6 +332,9 @@ mod tests {
         settings.metadata.insert(UPSTREAMS.into(), "3,1".into());
         for (name, value, kept) in [
             (FRESHNESS, "ttl=600s", "ttl=10m"),
+            (ALLOW, "library/{nginx,redis}, **/web", "library/nginx,library/redis,**/web,web"),
+            (ALLOW, "app[12]", "app[12]"),
+            (DENY, "app[12]", "app1,app2"),
             (ALLOW, "library/**, bitnami/*", "library/**,bitnami/*"),
             (DENY, "library/evil", "library/evil"),
             (IMMUTABLE, "v*.*.*", "v*.*.*"),
@@ -332,6 +365,9 @@ mod tests {
             (REGEX, "^library/(nginx|redis)$", true),
             (REGEX, "library/**", false),
             (REGEX, "", true),
+            (REGEX, "library/nginx,library/redis", false),
+            (REGEX, "a{1,2}", true),
+            ("doublestar", "app[12]", true),
             ("doublestar", "library/**,bitnami/*", true),
             ("doublestar", "^library/(nginx|redis)$", false),
         ] {
@@ -341,6 +377,8 @@ mod tests {
         settings.metadata = set(REGEX, "library/(nginx|redis)");
         let proxied = ProxySettings::of(&settings).unwrap();
         assert!(proxied.allow.is_empty() && proxied.expression.unwrap().matches("library/redis"));
+        settings.metadata = set("doublestar", "app[12]");
+        assert_eq!(ProxySettings::of(&settings).unwrap().allow, ["app1", "app2"]);
         settings.metadata = set(REGEX, "(");
         assert!(
             !ProxySettings::of(&settings).unwrap().expression.unwrap().matches("("),

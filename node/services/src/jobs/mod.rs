@@ -38,7 +38,7 @@ pub use handle::JobHandle;
 pub use kind::{DefaultSchedule, JobKind, JobKindEntry, JobRules, JobStorage, parameters_of};
 pub use pause::SCHEDULER;
 pub use stored::{JobRows, StoredJob, StoredSchedule, stored_rows};
-pub use timing::JobTiming;
+pub use timing::{JobTiming, with_seconds};
 
 /// Why a request about jobs was refused.
 #[derive(Debug, thiserror::Error)]

@@ -1,4 +1,4 @@
-//! When scheduled jobs start: never, at an interval, or by six cron fields in UTC. No state.
+//! When scheduled jobs start: never, at an interval, or by cron fields in UTC. No state.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -19,7 +19,11 @@ const SOON: Duration = Duration::from_secs(60);
 /// The longest cron text. One that names every value of every field has 530 characters.
 const MAX_CRON: usize = 1024;
 
-const CRON_FORM: &str = "six fields of cron: second minute hour day month weekday";
+const CRON_FORM: &str = "five fields of cron (minute hour day month weekday), such as \"30 2 * * MON-FRI\", or six with \
+    seconds first";
+
+const MONTHS: [&str; 12] = ["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"];
+const WEEKDAYS: [&str; 7] = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
 
 /// When the jobs of a schedule start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,14 +159,27 @@ impl From<JobTiming> for String {
     }
 }
 
-/// Numbers, lists, ranges and steps; `?` means `*`. Names and the library's other extensions are refused.
+/// A cron text of five fields as one of six, which Harbor's clients expect. Any other text stays.
+#[must_use]
+pub fn with_seconds(cron: &str) -> String {
+    if cron.split_ascii_whitespace().count() == 5 { format!("0 {cron}") } else { cron.to_owned() }
+}
+
+/// Numbers, names of months and weekdays, lists, ranges and steps; `?` means `*`. The library's extensions are refused.
 fn parse_cron(text: &str) -> Option<Cron> {
-    let is_allowed = |c: char| c.is_ascii_digit() || c.is_ascii_whitespace() || "*?,-/".contains(c);
-    if text.len() > MAX_CRON || !text.chars().all(is_allowed) {
+    if text.len() > MAX_CRON {
         return None;
     }
-    let text = text.replace('?', "*");
+    let text = with_seconds(text).replace('?', "*").to_ascii_uppercase();
     let fields: Vec<_> = text.split_ascii_whitespace().collect();
+    let names: [&[&str]; 6] = [&[], &[], &[], &[], &MONTHS, &WEEKDAYS];
+    let is_known = |(field, names): (&&str, &[&str])| {
+        let is_number = |value: &str| value.bytes().all(|byte| byte.is_ascii_digit() || byte == b'*');
+        field.split([',', '-', '/']).all(|value| is_number(value) || names.contains(&value))
+    };
+    if !fields.iter().zip(names).all(is_known) {
+        return None;
+    }
     // As in classic cron: day and weekday are alternatives only when neither starts with a star.
     let both = fields.get(3)?.starts_with('*') || fields.get(5)?.starts_with('*');
     let parser = CronParser::builder().seconds(Seconds::Required).year(Year::Disallowed);
@@ -244,6 +261,12 @@ mod tests {
             ("15 30 10 18 3 *", Some(now + 365 * DAY)),
             ("0 0 0 1 * 5", midnight(2)),
             ("0 0 0 */2 * 5", midnight(9)),
+            ("0 0 * * *", midnight(1)),
+            ("0 0 * * sun", midnight(4)),
+            ("0 0 0 * * MON-FRI", midnight(1)),
+            ("0 0 0 ? * Sat-Sun", midnight(3)),
+            ("0 0 0 * * SUN-TUE", midnight(4)),
+            ("0 0 0 1 JAN,APR *", midnight(14)),
             ("0 0 0 29 2 *", midnight(713)),
             ("0 0 0 31 2 *", None),
         ] {
@@ -254,7 +277,12 @@ mod tests {
             "",
             "0s",
             "5",
-            "* * * * *",
+            "* * * *",
+            "* * * * * * *",
+            "0 0 0 * MON *",
+            "0 0 0 * JAN1 *",
+            "0 0 0 L * *",
+            "0 0 0 * * FRI#2",
             "60 * * * * *",
             "* * * 0 * *",
             "* * * * * 8",
@@ -299,7 +327,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_causes_a_panic(text in "([-*/,0-9?a]{1,3} ){5,7}", after in 0..1_u64 << 45) {
+        fn no_text_causes_a_panic(text in "(([-*/,0-9?a]|SUN|DEC){1,3} ){5,7}", after in 0..1_u64 << 45) {
             prop_assert!(next_match(&text, Timestamp(after)).is_none_or(|next| next.0 > after));
         }
     }

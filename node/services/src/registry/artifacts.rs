@@ -92,10 +92,11 @@ pub struct Candidate {
 }
 
 impl Registry {
-    /// A page of the artifacts of a repository that stand for themselves, the one pushed last first.
+    /// A page of the artifacts of a repository that stand for themselves, the one pushed last first. An unknown repository has
+    /// none.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownRepository`].
+    /// [`ShelfError`].
     pub async fn artifacts(
         &self,
         permit: &ProjectPermit,
@@ -104,13 +105,15 @@ impl Registry {
         size: usize,
     ) -> Result<CountedPage<Candidate>, ShelfError> {
         proven(permit, LIST_ARTIFACTS, name)?;
-        let repository = Arc::new(self.repository_view(name).await?);
+        let repository = match self.repository_view(name).await {
+            Err(ShelfError::UnknownRepository) => return Ok(CountedPage { items: Vec::new(), total: 0 }),
+            found => Arc::new(found?),
+        };
         let cached = self.cached_artifacts(name, false).await?;
         let slice = if cached.is_empty() { part(page, size) } else { ListingRange { offset: 0, limit: MAX_LOOKED } };
         let shown = self.listed_artifacts(name, slice).await?;
         let CountedPage { items, total } = match shown {
             Some(shown) if cached.is_empty() => shown,
-            None if cached.is_empty() => return Err(ShelfError::UnknownRepository),
             // What was pushed before the project stood for others comes last.
             shown => {
                 let own = shown.into_iter().flat_map(|shown| shown.items);
@@ -124,7 +127,7 @@ impl Registry {
     /// All artifacts of a repository, the one pushed last first, to be chosen from.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownRepository`], [`ShelfError::TooMany`].
+    /// [`ShelfError::TooMany`].
     pub async fn survey(
         &self,
         permit: &ProjectPermit,
@@ -132,7 +135,10 @@ impl Registry {
         survey: Survey,
     ) -> Result<Vec<Candidate>, ShelfError> {
         proven(permit, LIST_ARTIFACTS, name)?;
-        let repository = Arc::new(self.repository_view(name).await?);
+        let repository = match self.repository_view(name).await {
+            Err(ShelfError::UnknownRepository) => return Ok(Vec::new()),
+            found => Arc::new(found?),
+        };
         self.fetch_for_survey(&repository, survey).await?;
         let mut found = Vec::new();
         self.look_through(&repository, survey, &mut found).await?;
@@ -318,7 +324,7 @@ impl Registry {
             tags.extend(cached.iter().filter(|image| image.digest == view.digest).flat_map(cached::tags));
         }
         if with.accessories {
-            accessories = self.views(name, &self.about(name, &view.digest, MAX_PAGE).await?).await?;
+            accessories = self.accessory_views(name, &self.about(name, &view.digest, MAX_PAGE).await?).await?;
             accessories.extend(self.attached_accessories(name, &view.digest).await?);
             accessories.extend(self.cached_accessories(name, &view.digest, cached).await?);
         }
@@ -454,7 +460,7 @@ impl Registry {
         let shown = own.get(offset..).unwrap_or_default();
         let shown = &shown[..limit.min(shown.len())];
         self.fetch_for_page(name, shown).await?;
-        let mut items = self.views(name, shown).await?;
+        let mut items = self.accessory_views(name, shown).await?;
         // What is attached by a tag, or cached, comes last.
         items.extend(others.into_iter().skip(offset.saturating_sub(own.len())).take(limit - shown.len()));
         Ok((subject, CountedPage { items, total: total as u64 }))
@@ -480,7 +486,11 @@ impl Registry {
         }
     }
 
-    async fn views(&self, name: &RepositoryName, digests: &[Digest]) -> Result<Vec<ArtifactView>, ShelfError> {
+    pub(super) async fn views(
+        &self,
+        name: &RepositoryName,
+        digests: &[Digest],
+    ) -> Result<Vec<ArtifactView>, ShelfError> {
         let mut views = Vec::with_capacity(digests.len());
         for digest in digests {
             // It may have gone since its digest was read.

@@ -37,8 +37,7 @@ impl Registry {
     /// # Errors
     /// [`AuditError`].
     pub async fn acts(&self, _permit: &SystemPermit, asked: AuditQuery) -> Result<AuditPage, AuditError> {
-        let AuditQuery { filter, order, offset, limit } = asked;
-        self.upkeep.audit().page(AuditFilter { projects: None, ..filter }, order, offset, limit).await
+        self.acts_of(None, asked).await
     }
 
     /// Entries of one project.
@@ -46,7 +45,7 @@ impl Registry {
     /// # Errors
     /// [`AuditError`].
     pub async fn acts_in(&self, permit: &ProjectPermit, asked: AuditQuery) -> Result<AuditPage, AuditError> {
-        self.acts_of(vec![permit.project().scope], asked).await
+        self.acts_of(Some(vec![permit.project().scope]), asked).await
     }
 
     /// Entries of the projects whose log may be read: none of no project.
@@ -64,12 +63,14 @@ impl Registry {
         if projects.is_empty() {
             return Ok(AuditPage { complete: true, ..AuditPage::default() });
         }
-        self.acts_of(projects, asked).await
+        self.acts_of(Some(projects), asked).await
     }
 
-    async fn acts_of(&self, projects: Vec<ScopeId>, asked: AuditQuery) -> Result<AuditPage, AuditError> {
+    /// A page that includes the entries of all requests that have been answered.
+    async fn acts_of(&self, projects: Option<Vec<ScopeId>>, asked: AuditQuery) -> Result<AuditPage, AuditError> {
         let AuditQuery { filter, order, offset, limit } = asked;
-        self.upkeep.audit().page(AuditFilter { projects: Some(projects), ..filter }, order, offset, limit).await
+        self.announce_audit(self.upkeep.audit().flush().await).await;
+        self.upkeep.audit().page(AuditFilter { projects, ..filter }, order, offset, limit).await
     }
 
     /// What an account does is written each time; what anybody can do without one is counted.

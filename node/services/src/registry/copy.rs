@@ -40,7 +40,7 @@ pub struct CopySource<'a> {
 
 impl Registry {
     /// Copies an artifact with its children, what speaks about them, and its tags. The tag it is asked for by names it in
-    /// `to` whatever it named there before; the others do where they are free.
+    /// `to` whatever it named there before; the others do where they are free. Returns those that were not.
     ///
     /// # Errors
     /// [`ShelfError::OfAnother`]; [`ShelfError::UnknownArtifact`]; [`ShelfError::Accessory`]; [`ShelfError::TooMany`]; what
@@ -51,8 +51,8 @@ impl Registry {
         to: &RepositoryName,
         source: CopySource<'_>,
         request: &Arc<str>,
-    ) -> Result<(), CopyError<ShelfError>> {
-        let (plan, order) = Box::pin(self.plan_copy(permit, to, &source)).await.map_err(CopyError::Refused)?;
+    ) -> Result<Vec<Tag>, CopyError<ShelfError>> {
+        let (plan, order, taken) = Box::pin(self.plan_copy(permit, to, &source)).await.map_err(CopyError::Refused)?;
         let sets_tags = order.iter().any(|(_, tags)| !tags.is_empty());
         let copy = async {
             for (digest, mut tags) in order {
@@ -69,16 +69,17 @@ impl Registry {
             Box::pin(self.promote_held_tags(Some(to))).await;
             Ok(())
         };
-        self.carry_out(plan, sets_tags, Box::pin(copy)).await
+        self.carry_out(plan, sets_tags, Box::pin(copy)).await.map(|()| taken)
     }
 
-    /// Fetches what the source has at other sites, and checks the copy. Returns its manifests in order, with their tags.
+    /// Fetches what the source has at other sites, and checks the copy. Returns its manifests in order, with their tags,
+    /// and the tags that stay behind.
     async fn plan_copy(
         &self,
         permit: &ProjectPermit,
         to: &RepositoryName,
         source: &CopySource<'_>,
-    ) -> Result<(CopyPlan, Vec<(Digest, Vec<Tag>)>), ShelfError> {
+    ) -> Result<(CopyPlan, Vec<(Digest, Vec<Tag>)>, Vec<Tag>), ShelfError> {
         proven(permit, CREATE, to)?;
         self.is_own(to)?;
         proven(source.permit, PULL, source.repository)?;
@@ -89,7 +90,8 @@ impl Registry {
         if root.subject.is_some() {
             return Err(ShelfError::Accessory);
         }
-        let mut tags = HashMap::from([(root.digest, self.tags_for(to, source, &root.digest).await?)]);
+        let (free, taken) = self.tags_for(to, source, &root.digest).await?;
+        let mut tags = HashMap::from([(root.digest, free)]);
         let (mut plan, mut order) = (CopyPlan::new(to, sparse), Vec::new());
         for digest in self.in_order(from, to, root.digest, &mut tags).await? {
             let stored = self.in_source(source, digest).await?;
@@ -99,7 +101,7 @@ impl Registry {
             self.plan_manifest(&mut plan, (digest, stored.bytes.len() as u64), &parsed, &offered).await?;
             order.push((digest, tags.remove(&digest).unwrap_or_default()));
         }
-        Ok((plan, order))
+        Ok((plan, order, taken))
     }
 
     async fn in_source(&self, source: &CopySource<'_>, digest: Digest) -> Result<StoredManifest, ShelfError> {
@@ -110,18 +112,18 @@ impl Registry {
         found.filter(|_| named == Some(source.permit.project().scope)).ok_or(ShelfError::UnknownArtifact)
     }
 
-    /// The tags of an artifact that go along with it.
+    /// The tags of an artifact that go along with it, and those that name another artifact in `to`.
     async fn tags_for(
         &self,
         to: &RepositoryName,
         source: &CopySource<'_>,
         root: &Digest,
-    ) -> Result<Vec<Tag>, ShelfError> {
-        let mut tags = self.tags_by_digest(source.repository).await?.remove(root).unwrap_or_default();
+    ) -> Result<(Vec<Tag>, Vec<Tag>), ShelfError> {
+        let tags = self.tags_by_digest(source.repository).await?.remove(root).unwrap_or_default();
         let there = self.tags_by_digest(to).await?;
         let taken: HashSet<_> = there.iter().filter(|(digest, _)| *digest != root).flat_map(|(_, tags)| tags).collect();
-        tags.retain(|tag| matches!(source.reference, Reference::Tag(asked) if asked == tag) || !taken.contains(tag));
-        Ok(tags)
+        let is_asked = |tag: &Tag| matches!(source.reference, Reference::Tag(asked) if asked == tag);
+        Ok(tags.into_iter().partition(|tag| is_asked(tag) || !taken.contains(tag)))
     }
 
     /// Every manifest to be copied: children before what names them, and what speaks about one after it. Adds to `tags`

@@ -214,11 +214,17 @@ impl<'a> Ask<'a> {
     }
 
     /// Tells of fields that were taken and have no effect. Clients send them along, so they can't be refused.
-    pub(crate) fn ignoring(mut response: Response, fields: &[(bool, &'static str)]) -> Response {
+    pub(crate) fn ignoring(response: Response, fields: &[(bool, &'static str)]) -> Response {
         let why: Vec<_> = fields.iter().filter(|(is_given, _)| *is_given).map(|(_, why)| *why).collect();
-        if !why.is_empty() {
-            let warning = HeaderValue::try_from(format!("299 - \"{}\"", why.join("; ")));
-            response.headers_mut().extend(warning.map(|warning| (WARNING, warning)));
+        Self::warning(response, (!why.is_empty()).then(|| why.join("; ")).as_deref())
+    }
+
+    /// Adds a `Warning` header to a success, which says what was not done and why.
+    pub(crate) fn warning(mut response: Response, text: Option<&str>) -> Response {
+        let text = text.map(|text| text.replace(|c: char| !matches!(c, ' '..='~') || "\"\\".contains(c), "'"));
+        let header = text.and_then(|text| HeaderValue::try_from(format!("299 - \"{text}\"")).ok());
+        if let Some(header) = header {
+            response.headers_mut().append(WARNING, header);
         }
         response
     }

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use http::HeaderValue;
-use http::header::WARNING;
 use protocol::Timestamp;
 use serde_json::{Value, json};
 use services::jobs::JobTiming;
@@ -25,7 +23,7 @@ use crate::registry::GcOptions;
 /// Harbor's name of this kind of work.
 const JOB: &str = "GARBAGE_COLLECTION";
 
-const ONE_WORKER: &str = "299 - \"parameters.workers is kept, but garbage is collected by one worker\"";
+const ONE_WORKER: &str = "parameters.workers is kept, but garbage is collected by one worker";
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |ask|
@@ -90,6 +88,8 @@ fn job_parameters(parameters: &JobParameters, result: Option<&Value>) -> String 
         {
             shown[theirs] = result[ours].clone();
         }
+        let kept = [&result["coming"]["waiting"]["bytes"], &result["held"]["bytes"]];
+        shown["kept_space"] = json!(kept.into_iter().filter_map(Value::as_u64).sum::<u64>());
     }
     shown.to_string()
 }
@@ -163,16 +163,16 @@ async fn order(ask: &mut Ask<'_>, creates: bool) -> Result<Response, Error> {
     let asked: ScheduleReq = ask.read().await?;
     let (registry, permit, request) = (ask.call.registry(), ask.system()?, &ask.call.id);
     let options = options(&asked.parameters.unwrap_or_default())?;
-    let place = match timing(asked.schedule)? {
-        (_, None) => registry.begin_gc(permit, options, request).await?.number.to_string(),
+    let (place, kept) = match timing(asked.schedule)? {
+        (_, None) => {
+            let kept = registry.gc_delay(permit).await;
+            (registry.begin_gc(permit, options, request).await?.number.to_string(), kept)
+        }
         (label, Some(when)) => {
             registry.set_gc_schedule(permit, (label, when), options, request).await?;
-            "schedule".to_owned()
+            ("schedule".to_owned(), None)
         }
     };
-    let mut response = if creates { ask.created(&format!("/api/v2.0/system/gc/{place}")) } else { Ask::done() };
-    if options.workers > Some(1) {
-        response.headers_mut().insert(WARNING, HeaderValue::from_static(ONE_WORKER));
-    }
-    Ok(response)
+    let response = if creates { ask.created(&format!("/api/v2.0/system/gc/{place}")) } else { Ask::done() };
+    Ok(Ask::ignoring(Ask::warning(response, kept.as_deref()), &[(options.workers > Some(1), ONE_WORKER)]))
 }

@@ -181,7 +181,7 @@ async fn create<K: GovernedResource>(ask: &mut Ask<'_>) -> Result<Response, Erro
     }
     let id = ask.call.registry().save_item::<K>(&permit, None, change, &ask.call.id).await?;
     let collection = K::SPEC.routes.collection_in(&project_id(&permit).unwrap_or_default().to_string());
-    let created = ask.created(&format!("{PREFIX}{collection}/{id}"));
+    let created = warned::<K>(ask, &permit, id, ask.created(&format!("{PREFIX}{collection}/{id}"))).await;
     Ok(Ask::ignoring(created, &[(is_mixed, "project_id is ignored with the scope g")]))
 }
 
@@ -200,7 +200,14 @@ async fn update<K: GovernedResource>(ask: &mut Ask<'_>) -> Result<Response, Erro
     let moves = scope.is_some_and(|scope| scope == if own.is_some() { "g" } else { "p" })
         || project.is_some_and(|project| project != 0 && Some(project) != own.map(i64::from));
     ask.call.registry().save_item::<K>(&permit, Some(id), change, &ask.call.id).await?;
-    Ok(Ask::ignoring(Ask::done(), &[(moves, "scope and project_id are ignored: create a new item there instead")]))
+    let done = warned::<K>(ask, &permit, id, Ask::done()).await;
+    Ok(Ask::ignoring(done, &[(moves, "scope and project_id are ignored: create a new item there instead")]))
+}
+
+/// Adds the kind's warning about an item that was saved.
+async fn warned<K: GovernedResource>(ask: &Ask<'_>, permit: &GovernedPermit, id: u32, response: Response) -> Response {
+    let warning = K::warning(ask.call.registry(), permit.project().map(|project| project.scope), id).await;
+    Ask::warning(response, warning.as_deref())
 }
 
 async fn delete<K: GovernedResource>(ask: &Ask<'_>) -> Result<Response, Error> {

@@ -1,7 +1,7 @@
 //! Harbor's routes of the job service and of schedules: views on the jobs of this site. No state.
 
 use protocol::Timestamp;
-use wire::job_service::{JobQueue, JobWorker, QueueActionReq, ScheduleTask, SchedulerStatus, WorkerPool};
+use wire::job_service::{JobQueue, JobWorker, QueueAction, QueueActionReq, ScheduleTask, SchedulerStatus, WorkerPool};
 use wire::jobs::JobLog;
 
 use super::ask::Ask;
@@ -12,6 +12,9 @@ use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::Resource::JobserviceMonitor as Monitor;
 use crate::policy::Verb::{List, Stop};
+
+const NO_QUEUES: &str = "scans of single images and webhook deliveries go on, because they have no job queue; the \
+    setting notification_enable switches webhooks off";
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |ask|
@@ -61,6 +64,8 @@ fn workers(ask: &Ask<'_>) -> Result<Response, Error> {
 
 async fn steer(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let QueueActionReq { action } = ask.read().await?;
-    ask.call.registry().steer_queue(ask.system()?, named(ask, "job_type"), action, &ask.call.id).await?;
-    Ok(Ask::done())
+    let queue = named(ask, "job_type");
+    ask.call.registry().steer_queue(ask.system()?, queue, action, &ask.call.id).await?;
+    let is_partial = queue.eq_ignore_ascii_case("all") && action != QueueAction::Resume;
+    Ok(Ask::warning(Ask::done(), is_partial.then_some(NO_QUEUES)))
 }

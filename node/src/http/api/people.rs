@@ -61,6 +61,11 @@ fn secret(hidden: Option<Hidden>) -> ClientSecret {
     ClientSecret::new(hidden.unwrap_or_default().reveal())
 }
 
+/// Whether the account was made an administrator here, and not by a group of its identity source.
+fn is_appointed(user: &UserEntry) -> bool {
+    user.is.administrator && !user.is.outside.as_ref().is_some_and(|outside| outside.administrator)
+}
+
 fn shown(ask: &Ask<'_>, user: &UserEntry) -> UserResp {
     let login_at = ask.visible(|directory| directory.login_at(user).cloned());
     UserResp {
@@ -69,8 +74,8 @@ fn shown(ask: &Ask<'_>, user: &UserEntry) -> UserResp {
         comment: user.is.comment.clone(),
         user_id: user.is.id.into(),
         username: user.name.to_string(),
-        sysadmin_flag: user.is.administrator,
-        admin_role_in_auth: user.is.outside.as_ref().is_some_and(|outside| outside.administrator),
+        sysadmin_flag: is_appointed(user),
+        admin_role_in_auth: user.is.administrator && !is_appointed(user),
         disabled: user.is.disabled,
         login_at: login_at.unwrap_or_default(),
         ignore_pulls: user.is.ignore_pulls,
@@ -88,7 +93,7 @@ fn field<'u>(user: &'u UserEntry, key: &str) -> Option<Field<'u>> {
         "realname" | "Realname" => Field::Text(&user.is.real_name),
         "comment" | "Comment" => Field::Text(&user.is.comment),
         "user_id" | "UserID" => Field::Number(user.is.id.into()),
-        "sysadmin_flag" | "SysAdminFlag" => Field::Flag(user.is.administrator),
+        "sysadmin_flag" | "SysAdminFlag" => Field::Flag(is_appointed(user)),
         "disabled" => Field::Flag(user.is.disabled),
         "creation_time" | "CreationTime" => Field::at(user.is.created),
         "update_time" | "UpdateTime" => Field::at(user.is.updated),

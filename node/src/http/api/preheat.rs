@@ -68,10 +68,10 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
     "DeletePolicy" => Box::pin(remove(ask)).await,
         delete("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", Administrator, "Deletes a replication policy.");
     "ListExecutions" => Box::pin(executions::list(ask)).await,
-        get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions", "preheat", Administrator, "The one execution of a policy: how far its sites are now.")
+        get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions", "preheat", Administrator, "The starts of a policy that were ordered at this site, and one execution for its trigger unless that is manual.")
             .pages(of::<PreheatExecution>);
     "GetExecution" => Box::pin(executions::get(ask)).await,
-        get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}", "preheat", Administrator, "How far the sites of a policy are now. The id is that of the policy.")
+        get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}", "preheat", Administrator, "How far the sites of a policy are now.")
             .gives(of::<PreheatExecution>);
     "StopExecution" => executions::stop(ask).await,
         patch("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}", "preheat", Administrator, "Always refused: disable the policy instead.");

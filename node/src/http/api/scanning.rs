@@ -86,7 +86,8 @@ async fn log(ask: &Ask<'_>) -> Result<Response, Error> {
         (repository(ask)?, reference(ask)?, ask.matched.param("report_id").unwrap_or_default());
     let lines = ask.call.registry().scan_log(ask.project()?, &name, &reference, report).await?;
     let lines = lines.ok_or_else(|| error::not_found("report"))?;
-    Ok(Ask::text(lines.iter().map(|line| format!("{} {}\n", Timestamp(line.at), line.text)).collect::<String>()))
+    let lines = lines.iter().map(|line| format!("{} {}\n", time(Timestamp(line.at)), line.text));
+    Ok(Ask::text(lines.collect::<String>()))
 }
 
 fn get_schedule(ask: &Ask<'_>) -> Result<Response, Error> {

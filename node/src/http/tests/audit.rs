@@ -8,7 +8,6 @@ use crate::world::until::until;
 const EXTS: &str = "/api/v2.0/auditlog-exts";
 
 async fn acts(edge: &Edge, q: &str) -> Vec<Value> {
-    edge.drain().await;
     let answer = edge.admin("GET", &format!("{EXTS}?page_size=100&q={q}"), "", b"").await;
     assert_eq!(answer.status, 200, "{q}: {answer:?}");
     answer.json().as_array().unwrap().clone()
@@ -146,7 +145,7 @@ fn plan(kind: &str, cron: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_schedule_is_six_fields_of_cron_and_of_no_great_length() {
+async fn a_schedule_is_cron_fields_and_of_no_great_length() {
     let edge = Edge::start().await;
     let here = "/api/v2.0/system/purgeaudit/schedule";
     let put = async |kind: &str, cron: &str| edge.admin("PUT", here, "", &plan(kind, cron)).await.status;
@@ -158,7 +157,7 @@ async fn a_schedule_is_six_fields_of_cron_and_of_no_great_length() {
     for bad in [
         "",
         " ",
-        "* * * * *",
+        "* * * *",
         "* * * * * * *",
         "@daily",
         "60 * * * * *",
@@ -170,7 +169,7 @@ async fn a_schedule_is_six_fields_of_cron_and_of_no_great_length() {
         "-1 * * * * *",
         "5-1 * * * * *",
         "*/0 * * * * *",
-        "0 0 0 * * MON",
+        "0 0 0 * * MONTAG",
         "0 0 0 L * *",
         "1e1 * * * * *",
         "\u{0661} * * * * *",
@@ -184,6 +183,7 @@ async fn a_schedule_is_six_fields_of_cron_and_of_no_great_length() {
     for (kind, cron, kept) in [
         ("Custom", "0 30 2 * * *", "0 30 2 * * *"),
         ("Custom", "0,30 */15 0-6 1,15 * ?", "0,30 */15 0-6 1,15 * ?"),
+        ("Custom", "30 2 * JAN-DEC Mon-Fri", "30 2 * JAN-DEC Mon-Fri"),
         ("Hourly", "", "0 0 * * * *"),
         ("Daily", "", "0 0 0 * * *"),
         ("Weekly", "0 0 3 * * 7", "0 0 3 * * 7"),

@@ -24,6 +24,7 @@ mod login;
 mod matrix;
 mod operation;
 mod overview;
+mod patterns;
 mod people;
 mod preheat;
 mod programs;
@@ -42,6 +43,7 @@ mod shelf;
 mod surveys;
 mod undelete;
 mod unseen;
+mod warnings;
 mod webhooks;
 
 use std::sync::Arc;

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Edge;
+use super::asking::number;
 
 const POLICIES: &str = "/projects/shop/preheat/policies";
 
@@ -43,4 +44,24 @@ async fn a_preheat_policy_is_a_replication_policy_and_keeps_what_harbor_can_not_
     assert_eq!(edge.order("POST", &warm, Value::Null).await.status, 400, "a disabled policy does not start");
     assert_eq!(edge.order("DELETE", &warm, Value::Null).await.status, 200);
     assert_eq!(edge.order("GET", &own, Value::Null).await.status, 404);
+}
+
+#[tokio::test]
+async fn each_start_is_an_execution_and_a_manual_policy_has_no_other() {
+    let edge = Edge::start().await;
+    edge.open_project("shop").await;
+    for (name, trigger, standing) in [("warm", "manual", None), ("eager", "event_based", Some("EVENT"))] {
+        let policy = json!({ "name": name, "enabled": true, "trigger": json!({ "type": trigger }).to_string() });
+        assert_eq!(edge.order("POST", POLICIES, policy).await.status, 201);
+        let (path, mut ids) = (format!("{POLICIES}/{name}"), Vec::new());
+        for _ in 0..2 {
+            ids.push(number(&edge.order("POST", &path, Value::Null).await));
+        }
+        let listed = edge.shown_at(&format!("{path}/executions")).await;
+        let triggers: Vec<_> = listed.as_array().unwrap().iter().map(|it| it["trigger"].as_str().unwrap()).collect();
+        assert_eq!(triggers, ["MANUAL", "MANUAL"].into_iter().chain(standing).collect::<Vec<_>>());
+        assert!(ids[0] < ids[1] && listed[0]["id"] == ids[1] && listed[1]["id"] == ids[0], "{listed}");
+        let unknown = edge.order("GET", &format!("{path}/executions/{}", ids[1] + 1), Value::Null).await;
+        assert_eq!(unknown.status, 404);
+    }
 }

@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use protocol::Timestamp;
 use protocol::seam::{Clock, FileSystem};
@@ -20,6 +21,9 @@ use super::{AuditEntry, AuditError};
 use crate::Store;
 use crate::meta::{Act, MetaStore};
 use ground::workers::TaskScope;
+
+/// How long a reader waits for the log before it reads without the latest entries.
+const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
 
 /// What the handle is made of.
 #[derive(Debug)]
@@ -116,6 +120,23 @@ impl Audit {
         self.index.lock().await.catch_up(log.head().seq)?;
         self.last.store(log.head().seq, Ordering::Release);
         Ok(moved)
+    }
+
+    /// Writes the waiting entries for a reader that must see them, and returns their number. A purge or a failing disk
+    /// does not hold the reader up: it then sees what is written.
+    pub async fn flush(self: &Arc<Self>) -> u64 {
+        // A drain that is under way has emptied the queues before its entries are in the index.
+        tokio::select! {
+            biased;
+            log = self.log.lock() => drop(log),
+            () = self.clock.sleep(FLUSH_PATIENCE) => return 0,
+        }
+        if self.is_failing() || (self.is_idle().await && self.log.try_lock().is_ok()) {
+            return 0;
+        }
+        let (this, runtime) = (Arc::clone(self), tokio::runtime::Handle::current());
+        let drained = self.scope.run_blocking("audit flush", move || runtime.block_on(this.drain())).await;
+        drained.ok().and_then(Result::ok).unwrap_or(0)
     }
 
     /// Whether the last attempt to write what waits failed.

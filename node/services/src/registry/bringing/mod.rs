@@ -5,7 +5,7 @@
 //! fetches them (`image`), within the policy's `windows` and its rate and budget (`meter`). `status` reports on this site,
 //! and `sites` asks the others, whose answers `last_known` keeps.
 //!
-//! Only those answers, the month's bytes and the last start by hand are stored. All else is worked out again after a
+//! Only those answers, the month's bytes and the `starts` by hand are stored. All else is worked out again after a
 //! restart.
 
 mod board;
@@ -18,6 +18,7 @@ mod meter;
 mod pulled;
 mod run;
 mod sites;
+mod starts;
 mod status;
 mod windows;
 
@@ -35,6 +36,7 @@ use super::Registry;
 pub(super) use last_known::LastReports;
 pub(super) use run::ReplicateJob;
 pub use sites::StatusQuery;
+pub use starts::PreheatStart;
 pub use windows::Windows;
 
 /// The schedule of a policy that starts only by hand.
@@ -58,6 +60,8 @@ pub(super) struct BringingState {
     /// Requests to catch up: how many were made, and how many are done.
     asked: AtomicU64,
     answered: watch::Sender<u64>,
+    /// Held while a start is stored.
+    starting: tokio::sync::Mutex<()>,
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -81,23 +81,15 @@ fn from_jiff(at: jiff::Timestamp) -> Option<Timestamp> {
 }
 
 fn parse_schedule(policy: &PlacementPolicy) -> Result<JobTiming, String> {
-    const FORM: &str =
-        "five fields of cron (minute hour day month weekday), such as \"0 2 * * *\", or six with seconds first";
     let text = policy.schedule.trim();
     if text == super::MANUAL {
         return Ok(JobTiming::Off);
     }
     if text.is_empty() {
         let is_needed = policy.mode == PlacementMode::Scheduled;
-        return if is_needed {
-            Err(format!("the mode scheduled needs a schedule: {FORM}"))
-        } else {
-            Ok(JobTiming::Off)
-        };
+        return if is_needed { Err("the mode scheduled needs a schedule".to_owned()) } else { Ok(JobTiming::Off) };
     }
-    let seconds = if text.split_whitespace().count() == 5 { "0 " } else { "" };
-    let schedule =
-        JobTiming::cron(&format!("{seconds}{text}")).map_err(|_| format!("schedule must be {FORM}, not {text:?}"))?;
+    let schedule = JobTiming::cron(text).map_err(|why| format!("the schedule {text:?} is {why}"))?;
     if schedule.never_matches(policy.updated) {
         return Err(format!("no date matches the schedule {text:?}"));
     }

@@ -1,6 +1,7 @@
 //! What people see of a webhook's queue, and test deliveries. No state.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use protocol::Timestamp;
 use protocol::record::ScopeId;
@@ -10,10 +11,17 @@ use wire::webhooks::{RegistryEvent, WebhookDeliveryState, WebhookTestResult};
 
 use super::collect::are_enabled;
 use super::queue::{LOG_LENGTH, QueuedEvent, WebhookQueue};
-use super::{locked, payload};
+use super::{ALLOWED_NETWORKS, locked, payload};
 use crate::directory::{DirectoryError, StoredItem};
 use crate::policy::ProjectPermit;
+use crate::proxy::ReceiverUrl;
 use crate::registry::Registry;
+use crate::registry::configuration::networks;
+
+/// How long the answer to a change of a webhook waits for the address of its receiver.
+const LOOK_UP: Duration = Duration::from_secs(2);
+
+const SWITCHED_OFF: &str = "the setting notification_enable is false";
 
 /// One delivery in the log of a webhook.
 #[derive(Clone, Debug)]
@@ -116,7 +124,7 @@ impl Registry {
         }
         let is_gone = self.mesh.node_let_in(&sent_by).is_none();
         let (state, mut message) = match failure {
-            _ if !self.directory.read(are_enabled) => ("off", "the setting notification_enable is false".to_owned()),
+            _ if !self.directory.read(are_enabled) => ("off", SWITCHED_OFF.to_owned()),
             _ if hook.disabled => ("off", String::new()),
             Some((_, why)) => ("failing", why),
             None if self.sends(hook) => ("ok", String::new()),
@@ -128,6 +136,25 @@ impl Registry {
             message.push_str(&format!("{front}{dropped} events were dropped because the queue was full"));
         }
         Ok(WebhookDeliveryState { state: state.into(), sent_by, pending, dropped, message })
+    }
+
+    /// The setting that keeps all events from a webhook, as far as this site can tell without connecting to it.
+    pub(in crate::registry) async fn delivery_obstacle(&self, hook: &Webhook) -> Option<String> {
+        if !self.directory.read(are_enabled) {
+            return Some(SWITCHED_OFF.to_owned());
+        }
+        let allowed = self.directory.read(|book| book.configured_text(ALLOWED_NETWORKS)).unwrap_or_default();
+        let (url, allowed) = (ReceiverUrl::parse(&hook.url)?, networks(&allowed).unwrap_or_default());
+        let is_closed = tokio::select! {
+            is_closed = self.mirror.is_receiver_closed(&url, &allowed) => is_closed,
+            () = self.clock.sleep(LOOK_UP) => false,
+        };
+        is_closed.then(|| {
+            format!(
+                "the receiver has no public address; a system administrator can allow its network with `portolan \
+                 settings set {ALLOWED_NETWORKS}=NETWORK`"
+            )
+        })
     }
 
     /// The webhooks of a project, or the one with this id.

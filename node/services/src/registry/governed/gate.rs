@@ -11,14 +11,15 @@ use wire::{Ignored, Time};
 use super::FieldInput::{Period, Set, Switch, Text, Word};
 use super::{
     FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
-    SecretRules, assign, check_repositories, check_short_name, from_word, invalid, read_period, show_period, word_of,
+    SecretRules, assign, check_repositories, check_short_name, expand_patterns, from_word, invalid, read_period,
+    show_period, word_of,
 };
 use crate::directory::{DirectoryError, DirectorySnapshot, StoredItem, Wording, stored_by_id};
 use crate::policy::Resource;
 use crate::registry::Registry;
 
 /// The most patterns, signers or sites in one gate.
-const MAX_LISTED: usize = 32;
+const MAX_LISTED: usize = 64;
 
 /// Seconds for which a pull waits for a verdict: by default, and at most.
 const WAIT: u64 = 10;
@@ -100,7 +101,7 @@ stored_by_id!(PullGate, GATE);
 /// Sets a list. An empty text is left out, so that a command can empty the list.
 fn assign_set(field: &str, set: &mut BTreeSet<String>, requested: Option<&Vec<String>>) -> Result<(), DirectoryError> {
     if let Some(requested) = requested {
-        *set = requested.iter().filter(|text| !text.is_empty()).cloned().collect();
+        *set = expand_patterns(field, requested)?.into_iter().filter(|text| !text.is_empty()).collect();
     }
     if set.len() > MAX_LISTED {
         return Err(invalid(format!("{field} may have at most {MAX_LISTED} items")));

@@ -15,6 +15,7 @@ use std::future::{Future, ready};
 use std::sync::Arc;
 
 use protocol::Timestamp;
+use protocol::pattern::{NAME_ALPHABET, TAG_ALPHABET};
 use protocol::record::ScopeId;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -226,6 +227,15 @@ pub trait GovernedResource: Sized + 'static {
 
     /// Runs after this node has created, updated or deleted an item.
     fn after_change(_registry: &Registry, _id: u32) {}
+
+    /// Why a saved item will not have its effect, for the `Warning` of the answer. `project` is the scope of its project.
+    fn warning(
+        _registry: &Registry,
+        _project: Option<ScopeId>,
+        _id: u32,
+    ) -> impl Future<Output = Option<String>> + Send {
+        ready(None)
+    }
 }
 
 /// What [`GovernedResource::check`] may look at.
@@ -346,6 +356,19 @@ pub(super) fn invalid(rule: impl Into<String>) -> DirectoryError {
 fn check_short_name(what: &'static str, name: &str) -> Result<(), DirectoryError> {
     let good = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     Wording { good, has: "letters, digits and - _ .", ..Wording::name(what, 64) }.check(name)
+}
+
+/// The patterns of a request as a gate or a policy stores them. `field` is its key in the request.
+///
+/// # Errors
+/// [`DirectoryError::Invalid`].
+pub fn expand_patterns(field: &str, patterns: &[String]) -> Result<Vec<String>, DirectoryError> {
+    let alphabet = match field {
+        "projects" | "repositories" => NAME_ALPHABET,
+        "tags" | "except_tags" => TAG_ALPHABET,
+        _ => return Ok(patterns.to_vec()),
+    };
+    protocol::pattern::expand(patterns, alphabet).map_err(|why| invalid(format!("{field}: {why}")))
 }
 
 /// Checks a pattern of repositories below a project.

@@ -9,10 +9,11 @@ use protocol::record::RecordKind;
 use protocol::record::governed::{PlacementMode, PlacementPolicy, PlacementPolicy as Placement};
 use wire::placement::{PolicyInfo, PolicyReq, TypedAmount};
 
+use super::tag_selection::assign_set;
 use super::{
     GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules, assign,
-    check_repositories, from_word, invalid, read_period, read_rate, read_retention_period, read_size, show_period,
-    show_size, word_of,
+    check_repositories, expand_patterns, from_word, invalid, read_period, read_rate, read_retention_period, read_size,
+    show_period, show_size, word_of,
 };
 use crate::directory::{DirectoryError, DirectorySnapshot, stored_by_id};
 use crate::policy::Resource;
@@ -38,13 +39,6 @@ impl From<PolicyReq> for PolicyChange {
 }
 
 stored_by_id!(Placement, PLACEMENT);
-
-/// Sets a list. An empty text is left out, so that a command can empty the list.
-fn assign_set(set: &mut BTreeSet<String>, requested: Option<&Vec<String>>) {
-    if let Some(requested) = requested {
-        *set = requested.iter().map(|text| text.trim()).filter(|text| !text.is_empty()).map(str::to_owned).collect();
-    }
-}
 
 fn read_amount(
     requested: Option<&TypedAmount>,
@@ -205,19 +199,19 @@ impl GovernedResource for PolicyKind {
         assign(&mut policy.versions, &change.versions);
         assign(&mut policy.schedule, &change.schedule);
         assign(&mut policy.time_zone, &change.time_zone);
-        for (set, requested) in [
-            (&mut policy.projects, &change.projects),
-            (&mut policy.repositories, &change.repositories),
-            (&mut policy.tags, &change.tags),
-            (&mut policy.except_tags, &change.except_tags),
-            (&mut policy.labels, &change.labels),
-            (&mut policy.media_types, &change.media_types),
-            (&mut policy.platforms, &change.platforms),
-            (&mut policy.sites, &change.sites),
-            (&mut policy.allowed_regions, &change.allowed_regions),
-            (&mut policy.windows, &change.windows),
+        for (field, set, requested) in [
+            ("projects", &mut policy.projects, &change.projects),
+            ("repositories", &mut policy.repositories, &change.repositories),
+            ("tags", &mut policy.tags, &change.tags),
+            ("except_tags", &mut policy.except_tags, &change.except_tags),
+            ("labels", &mut policy.labels, &change.labels),
+            ("media_types", &mut policy.media_types, &change.media_types),
+            ("platforms", &mut policy.platforms, &change.platforms),
+            ("sites", &mut policy.sites, &change.sites),
+            ("allowed_regions", &mut policy.allowed_regions, &change.allowed_regions),
+            ("windows", &mut policy.windows, &change.windows),
         ] {
-            assign_set(set, requested.as_ref());
+            assign_set(set, &requested.as_ref().map(|texts| expand_patterns(field, texts)).transpose()?);
         }
         for (field, seconds, text) in [
             ("pushed_within", &mut policy.pushed_within, &change.pushed_within),

@@ -166,7 +166,7 @@ fn merge_short(RuleChange { body, named, .. }: &RuleChange, rule: &mut Replicati
             "manual" | "" => RuleTrigger::Manual,
             "event" | "event_based" | "event-based" => RuleTrigger::EventBased,
             cron if cron.contains([' ', '@']) => RuleTrigger::Scheduled,
-            _ => return Err(invalid(format!("when must be manual, event, or six cron fields, not {when:?}"))),
+            _ => return Err(invalid(format!("when must be manual, event, or five or six cron fields, not {when:?}"))),
         };
         rule.cron.clone_from(when);
     }

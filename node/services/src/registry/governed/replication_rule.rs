@@ -82,7 +82,11 @@ const FIELDS: &[FieldSpec] = &[
     FieldSpec::new("except_tags", Text("PATTERN"), "Tags to leave out").flag("except-tags"),
     FieldSpec::new("labels", Set("LABEL"), "Only artifacts with all of these labels; \"\" for any").flag("label"),
     FieldSpec::new("except_labels", Set("LABEL"), "Leave out artifacts with all of these labels").flag("except-label"),
-    FieldSpec::new("when", Text("WHEN"), "manual (default), event (after each push), or six cron fields in UTC"),
+    FieldSpec::new(
+        "when",
+        Text("WHEN"),
+        "manual (default), event (after each push), or five or six cron fields in UTC",
+    ),
     FieldSpec::new("dest_namespace", Text("NAME"), "Project or path at the destination. Default: names stay the same")
         .flag("namespace"),
     FieldSpec::new(

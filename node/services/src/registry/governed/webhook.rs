@@ -3,8 +3,8 @@
 //! A request has the receiver either in Harbor's `targets` or in plain fields. The secrets are used only with the URL and
 //! the certificate check that they were given for.
 
-use protocol::record::RecordKind;
 use protocol::record::governed::{Webhook, WebhookFormat};
+use protocol::record::{RecordKind, ScopeId};
 use serde::{Deserialize, Serialize};
 use wire::Hidden;
 use wire::webhooks::{RegistryEventType, WebhookPolicy, WebhookPolicyReq, WebhookTargetObject, WebhookTargetReq};
@@ -15,7 +15,7 @@ use super::{
     FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
     SECRET_MASK, SecretChange, SecretContext, SecretRules, assign, check_overridden, from_word, invalid, word_of,
 };
-use crate::directory::{DirectoryError, DirectorySnapshot, Wording, stored_by_id};
+use crate::directory::{DirectoryError, DirectorySnapshot, StoredItem as _, Wording, stored_by_id};
 use crate::policy::Resource;
 use crate::proxy::ReceiverUrl;
 use crate::registry::Registry;
@@ -223,6 +223,12 @@ impl GovernedResource for WebhookKind {
 
     fn after_change(registry: &Registry, id: u32) {
         registry.retry_webhook(id);
+    }
+
+    async fn warning(registry: &Registry, project: Option<ScopeId>, id: u32) -> Option<String> {
+        let hook = registry.directory.read(|book| Webhook::get(book, project, id)).filter(|hook| !hook.disabled)?;
+        let obstacle = registry.delivery_obstacle(&hook).await.map(|why| format!("no event will be delivered: {why}"));
+        obstacle.or_else(|| registry.host_warning(&hook))
     }
 }
 

@@ -7,6 +7,8 @@ use ground::config::{Config, Period};
 use protocol::ProjectName;
 use serde::{Deserialize, Serialize};
 use storage::meta::Act;
+use wire::deleted::HoldTotals;
+use wire::node::LeasedGarbage;
 
 use super::UpkeepOrder;
 use crate::jobs::{DefaultSchedule, JobError, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, parameters_of};
@@ -30,6 +32,25 @@ pub(in crate::registry) struct GcJob {
     pub(super) dry_run: bool,
     /// What a Harbor client asked for, and reads back. One worker does the work.
     pub(super) workers: Option<u8>,
+}
+
+/// Says which deleted content a collection leaves for later; `None` if there is none.
+pub(super) fn kept_for_now(waiting: &LeasedGarbage, held: &HoldTotals) -> Option<String> {
+    let until = waiting.until.map(|until| format!(" until {}", wire::time(until))).unwrap_or_default();
+    let leased = (waiting.blobs > 0).then(|| {
+        format!(
+            "{} unused blobs ({} bytes) are kept{until}, because a push may still name them: `portolan gc --now` frees \
+             deleted ones at once",
+            waiting.blobs, waiting.bytes
+        )
+    });
+    let on_hold = (held.manifests > 0).then(|| {
+        format!(
+            "{} deleted manifests ({} bytes) are on hold for undelete: `portolan deleted release` ends that",
+            held.manifests, held.bytes
+        )
+    });
+    [leased, on_hold].into_iter().flatten().reduce(|one, other| format!("{one}; {other}"))
 }
 
 impl JobKind for GcJob {
@@ -71,6 +92,9 @@ impl JobKind for GcJob {
         job.log(format!("blobs freed: {freed} ({freed_bytes} bytes), removed from the trash: {trash_removed}"));
         if report.released > 0 {
             job.log(format!("holds on deleted manifests ended: {}", report.released));
+        }
+        if let Some(kept) = kept_for_now(&report.coming.waiting, &report.held) {
+            job.log(kept);
         }
         registry.drop_ownerless_searches().await?;
         if let Some(metrics) = registry.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {

@@ -61,6 +61,11 @@ impl Registry {
         Ok(job)
     }
 
+    /// Says which deleted content a collection that starts now would not free.
+    pub async fn gc_delay(&self, _permit: &SystemPermit) -> Option<String> {
+        super::gc::kept_for_now(&self.store.coming().await.ok()?.waiting, &self.store.on_hold().await.ok()?)
+    }
+
     /// The garbage collections, the newest first.
     #[must_use]
     pub fn gc_runs(&self, _permit: &SystemPermit) -> Vec<JobInfo> {

@@ -11,7 +11,7 @@ use storage::meta::MetaError;
 
 use super::{RetentionJob, rules_of};
 use crate::directory::{DirectoryError, ProjectEntry};
-use crate::jobs::{JobTiming, is_executor};
+use crate::jobs::{JobTiming, is_executor, with_seconds};
 use crate::mesh::roster::SiteRoster;
 use crate::registry::Registry;
 use crate::registry::metadata::{RETENTION_SCHEDULE, RETENTION_WITHOUT_SITES};
@@ -28,6 +28,7 @@ pub(in crate::registry) fn normal_schedule(typed: &str) -> Result<String, Direct
     if matches!(text.as_str(), "" | "none" | OFF) {
         return Ok(OFF.to_owned());
     }
+    let text = if WORDS.iter().any(|(word, _)| *word == text) { text } else { typed.trim().to_owned() };
     let is_good = JobTiming::cron(&cron_of(&text)).is_ok_and(|timing| !timing.never_matches(Timestamp(0)));
     is_good.then_some(text).ok_or_else(|| {
         DirectoryError::Invalid(format!(
@@ -38,11 +39,10 @@ pub(in crate::registry) fn normal_schedule(typed: &str) -> Result<String, Direct
 }
 
 fn cron_of(schedule: &str) -> String {
-    match WORDS.iter().find(|(word, _)| *word == schedule) {
-        Some((_, cron)) => (*cron).to_owned(),
-        None if schedule.split_whitespace().count() == 5 => format!("0 {schedule}"),
-        None => schedule.to_owned(),
-    }
+    WORDS
+        .iter()
+        .find(|(word, _)| *word == schedule)
+        .map_or_else(|| with_seconds(schedule), |(_, cron)| (*cron).to_owned())
 }
 
 /// The six cron fields of a project's schedule; empty if it has none.
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn schedules_are_words_or_cron_fields() {
         for (typed, cron) in
-            [("", ""), ("Daily", "0 0 0 * * *"), ("30 2 * * *", "0 30 2 * * *"), ("1 2 3 * * *", "1 2 3 * * *")]
+            [("", ""), ("Daily", "0 0 0 * * *"), ("30 2 * * *", "0 30 2 * * *"), ("1 2 3 * * MON", "1 2 3 * * MON")]
         {
             assert_eq!(cron_of(&normal_schedule(typed).unwrap()), cron);
         }

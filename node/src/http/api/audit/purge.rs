@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use http::HeaderValue;
-use http::header::WARNING;
 use serde_json::Value;
 
 use super::super::ask::Ask;
@@ -25,7 +23,7 @@ const JOB: &str = "PURGE_AUDIT_LOG";
 const MAX_WORDS: usize = 4096;
 
 /// Harbor takes a schedule without a type and changes nothing.
-const UNCHANGED: &str = "299 - \"schedule.type is missing: nothing was changed\"";
+const UNCHANGED: &str = "schedule.type is missing: nothing was changed";
 
 const HERE: &str = "/api/v2.0/system/purgeaudit";
 
@@ -39,8 +37,8 @@ pub(in crate::http::api) fn get_purge_job(ask: &Ask<'_>) -> Result<Response, Err
 
 pub(in crate::http::api) fn get_purge_job_log(ask: &Ask<'_>) -> Result<Response, Error> {
     let (run, log) = run(ask)?;
-    let head = format!("{} purge {} of {}\n", Timestamp(run.created), run.number, run.started_by);
-    let lines = log.lines.iter().map(|line| format!("{} {}\n", Timestamp(line.at), line.text));
+    let head = format!("{} purge {} of {}\n", wire::time(Timestamp(run.created)), run.number, run.started_by);
+    let lines = log.lines.iter().map(|line| format!("{} {}\n", wire::time(Timestamp(line.at)), line.text));
     Ok(Ask::text(std::iter::once(head).chain(lines).collect::<String>()))
 }
 
@@ -67,9 +65,7 @@ pub(in crate::http::api) async fn create_purge_schedule(ask: &mut Ask<'_>) -> Re
 pub(in crate::http::api) async fn update_purge_schedule(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: ScheduleReq = ask.read().await?;
     if asked.schedule.as_ref().is_some_and(|when| when.kind.as_deref().is_none_or(str::is_empty)) {
-        let mut response = Ask::done();
-        response.headers_mut().insert(WARNING, HeaderValue::from_static(UNCHANGED));
-        return Ok(response);
+        return Ok(Ask::warning(Ask::done(), Some(UNCHANGED)));
     }
     schedule(ask, asked).await?;
     Ok(Ask::done())

@@ -26,6 +26,9 @@ use crate::registry::{
 
 const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 
+/// The most tags that a warning names.
+const NAMED_TAGS: usize = 10;
+
 /// What can be asked for beyond a manifest.
 const ADDITIONS: [&str; 8] =
     ["build_history", "vulnerabilities", "values.yaml", "readme.md", "dependencies", "sbom", "license", "files"];
@@ -303,8 +306,18 @@ pub(in crate::http::api) async fn copy(ask: &Ask<'_>) -> Result<Response, Error>
     let source = ask.permit_repository(PULL, &from)?;
     let to = repository(ask)?;
     let source = CopySource { permit: &source, repository: &from, reference: &wanted };
-    Box::pin(ask.call.registry().copy_artifact(ask.project()?, &to, source, &ask.call.id)).await?;
-    Ok(ask.created(&format!("{}/{wanted}", ask.call.path().trim_end_matches('/'))))
+    let taken = Box::pin(ask.call.registry().copy_artifact(ask.project()?, &to, source, &ask.call.id)).await?;
+    let warning = (!taken.is_empty()).then(|| {
+        let named: Vec<_> = taken.iter().take(NAMED_TAGS).map(protocol::Tag::as_str).collect();
+        let more = if taken.len() > NAMED_TAGS { " and more" } else { "" };
+        format!(
+            "tags not set, because they name other artifacts in {to}: {}{more}. To move one that is not immutable, \
+             copy by that tag",
+            named.join(", ")
+        )
+    });
+    let created = ask.created(&format!("{}/{wanted}", ask.call.path().trim_end_matches('/')));
+    Ok(Ask::warning(created, warning.as_deref()))
 }
 
 /// Reads `project/repository:tag` or `project/repository@digest`.

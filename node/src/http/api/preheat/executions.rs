@@ -1,7 +1,9 @@
-//! The progress of a replication policy as Harbor's execution and tasks. A policy never ends, so it has one execution, with
-//! one task for each site. The sites are asked for each answer. No state.
+//! The progress of a replication policy as Harbor's executions and tasks. Each start by hand is an execution, and a policy
+//! that starts by itself has one more, which never ends. All show the present state, with one task for each site. The sites
+//! are asked for each answer. No state.
 
 use ground::workers::aside::wait_aside;
+use protocol::Timestamp;
 use protocol::record::governed::PlacementPolicy;
 use serde_json::json;
 use wire::preheat::{PreheatExecution, PreheatMetrics, PreheatTask};
@@ -36,17 +38,29 @@ const fn status(state: State) -> &'static str {
     }
 }
 
-/// The policy of the path, if the execution in the path is its own.
-async fn policy_of_path(ask: &Ask<'_>) -> Result<PlacementPolicy, Error> {
-    let policy = named_policy(ask).await?;
-    if ask.matched.param("execution_id").is_some() && ask.matched.id("execution_id")? != i64::from(policy.id) {
-        return Err(error::not_found("execution"));
-    }
-    Ok(policy)
+/// The id, trigger and start of an execution.
+type Origin = (u32, &'static str, Timestamp);
+
+/// The executions of a policy, the newest first.
+async fn origins(ask: &Ask<'_>, policy: &PlacementPolicy) -> Result<Vec<Origin>, Error> {
+    let starts = ask.call.registry().preheat_starts(ask.administrator()?, policy).await?;
+    let standing = match translate::trigger(policy).0 {
+        "manual" => None,
+        "scheduled" => Some((policy.id, "SCHEDULE", policy.updated)),
+        _ => Some((policy.id, "EVENT", policy.updated)),
+    };
+    Ok(starts.iter().map(|start| (start.id, "MANUAL", start.at)).chain(standing).collect())
 }
 
-async fn progress(ask: &Ask<'_>) -> Result<(PlacementPolicy, Vec<PolicyAtSite>), Error> {
-    let (policy, permit) = (policy_of_path(ask).await?, ask.administrator()?);
+/// The policy and the execution that the path names.
+async fn named_execution(ask: &Ask<'_>) -> Result<(PlacementPolicy, Origin), Error> {
+    let (policy, id) = (named_policy(ask).await?, ask.matched.id("execution_id")?);
+    let origin = origins(ask, &policy).await?.into_iter().find(|origin| i64::from(origin.0) == id);
+    Ok((policy, origin.ok_or_else(|| error::not_found("execution"))?))
+}
+
+async fn progress(ask: &Ask<'_>, policy: &PlacementPolicy) -> Result<Vec<PolicyAtSite>, Error> {
+    let permit = ask.administrator()?;
     let query = StatusQuery { policy: Some(&policy.name), project: ask.matched.param("project_name"), metered: false };
     let asking = Box::pin(async {
         let turn = elsewhere::turn_to_ask_all(ask.call).await?;
@@ -54,19 +68,13 @@ async fn progress(ask: &Ask<'_>) -> Result<(PlacementPolicy, Vec<PolicyAtSite>),
     });
     let busy = |_| Error::too_many(2, "too many requests wait for other sites: try again in a moment");
     let found = wait_aside(asking).await.map_err(busy)??.into_iter().flat_map(|status| status.policies);
-    let sites = found.filter(|status| status.id == policy.id).flat_map(|status| status.sites).collect();
-    Ok((policy, sites))
+    Ok(found.filter(|status| status.id == policy.id).flat_map(|status| status.sites).collect())
 }
 
-fn execution(policy: &PlacementPolicy, sites: &[PolicyAtSite]) -> PreheatExecution {
+fn execution(policy: &PlacementPolicy, (id, trigger, start): Origin, sites: &[PolicyAtSite]) -> PreheatExecution {
     let count = |wanted: &str| sites.iter().filter(|site| status(site.state) == wanted).count();
-    let trigger = match translate::trigger(policy).0 {
-        "manual" => "MANUAL",
-        "scheduled" => "SCHEDULE",
-        _ => "EVENT",
-    };
     PreheatExecution {
-        id: policy.id,
+        id,
         vendor_type: "P2P_PREHEAT".into(),
         vendor_id: policy.id,
         status: STATUSES.into_iter().find(|status| count(status) > 0).unwrap_or("Success").into(),
@@ -81,7 +89,7 @@ fn execution(policy: &PlacementPolicy, sites: &[PolicyAtSite]) -> PreheatExecuti
             stopped_task_count: count("Stopped"),
         },
         trigger: trigger.into(),
-        start_time: wire::time(policy.updated),
+        start_time: wire::time(start),
     }
 }
 
@@ -105,17 +113,21 @@ pub(super) async fn start(ask: &Ask<'_>) -> Result<Response, Error> {
         ((&*policy.name, ask.matched.param("project_name")), elsewhere::turn_to_ask_all(ask.call).await?);
     let started = ask.call.registry().run_policy(ask.administrator()?, named, &ask.call.id, turn).await;
     started.ok_or_else(|| error::not_found("policy"))?;
-    Ok(ask.created(&format!("{}/executions/{}", ask.call.path().trim_end_matches('/'), policy.id)))
+    let id = ask.call.registry().add_preheat_start(ask.administrator()?, &policy).await?;
+    Ok(ask.created(&format!("{}/executions/{id}", ask.call.path().trim_end_matches('/'))))
 }
 
 pub(super) async fn stop(ask: &Ask<'_>) -> Result<Response, Error> {
-    policy_of_path(ask).await?;
+    named_execution(ask).await?;
     Err(error::bad_request("each site follows a policy by itself, so there is no run to stop: disable the policy"))
 }
 
 pub(super) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (list, (policy, sites)) = (ask.list()?, progress(ask).await?);
-    let page = sorted::page(&list, [execution(&policy, &sites)].into_iter(), |execution, key| match key {
+    let (list, policy) = (ask.list()?, named_policy(ask).await?);
+    let (origins, sites) = (origins(ask, &policy).await?, progress(ask, &policy).await?);
+    let executions = origins.into_iter().map(|origin| execution(&policy, origin, &sites));
+    let page = sorted::page(&list, executions, |execution, key| match key {
+        "start_time" => execution.start_time.timestamp().map(Field::at),
         "id" => Some(Field::Number(execution.id.into())),
         "status" => Some(Field::Text(&execution.status)),
         "trigger" => Some(Field::Text(&execution.trigger)),
@@ -125,15 +137,16 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (policy, sites) = progress(ask).await?;
-    Ask::json(&execution(&policy, &sites))
+    let (policy, origin) = named_execution(ask).await?;
+    Ask::json(&execution(&policy, origin, &progress(ask, &policy).await?))
 }
 
 pub(super) async fn tasks(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (list, (policy, sites)) = (ask.list()?, progress(ask).await?);
+    let (list, (policy, (execution_id, ..))) = (ask.list()?, named_execution(ask).await?);
+    let sites = progress(ask, &policy).await?;
     let task = |site: &PolicyAtSite| PreheatTask {
         id: task_id(site),
-        execution_id: policy.id,
+        execution_id,
         status: status(site.state).into(),
         status_message: summary(site),
         extra_attrs: [
@@ -153,7 +166,8 @@ pub(super) async fn tasks(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) async fn log(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (id, (_, sites)) = (ask.matched.id("task_id")?, progress(ask).await?);
+    let (id, (policy, _)) = (ask.matched.id("task_id")?, named_execution(ask).await?);
+    let sites = progress(ask, &policy).await?;
     let site = sites.iter().find(|site| i64::from(task_id(site)) == id).ok_or_else(|| error::not_found("task"))?;
     let missing = site.lagging.iter().map(|image| {
         let error = image.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();

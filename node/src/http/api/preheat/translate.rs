@@ -6,6 +6,7 @@ use protocol::record::governed::{PlacementMode, PlacementPolicy};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use services::jobs::with_seconds;
 use wire::placement::PolicyReq;
 use wire::preheat::{PreheatPolicy, PreheatPolicyReq};
 
@@ -37,10 +38,7 @@ pub(super) fn trigger(policy: &PlacementPolicy) -> (&'static str, String) {
     match policy.mode {
         PlacementMode::Eager | PlacementMode::OnPull => ("event_based", String::new()),
         PlacementMode::Scheduled if policy.schedule == MANUAL => ("manual", String::new()),
-        PlacementMode::Scheduled if policy.schedule.split_whitespace().count() == 5 => {
-            ("scheduled", format!("0 {}", policy.schedule))
-        }
-        PlacementMode::Scheduled => ("scheduled", policy.schedule.clone()),
+        PlacementMode::Scheduled => ("scheduled", with_seconds(&policy.schedule)),
     }
 }
 
@@ -57,10 +55,13 @@ fn pattern(patterns: &BTreeSet<String>) -> String {
     }
 }
 
-/// One of Harbor's patterns as several.
+/// One of Harbor's patterns as a policy's list. Commas separate alternatives also without braces.
 fn patterns(pattern: &str) -> Vec<String> {
-    let list = pattern.trim().strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or(pattern.trim());
-    if list == "**" { Vec::new() } else { list.split(',').map(str::to_owned).collect() }
+    match pattern.trim() {
+        "**" => Vec::new(),
+        several if several.contains(',') => vec![format!("{{{several}}}")],
+        one => vec![one.to_owned()],
+    }
 }
 
 pub(super) fn shown(policy: &PlacementPolicy, project_id: u32) -> PreheatPolicy {

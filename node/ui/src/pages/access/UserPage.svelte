@@ -12,7 +12,7 @@
   import { tellRobotsLeft } from './lists';
   import ProfileCard from './ProfileCard.svelte';
   import UserAccess from './UserAccess.svelte';
-  import { about, isBuiltIn, type User } from './users';
+  import { about, administers, isBuiltIn, type User } from './users';
 
   let { id }: { id: string } = $props();
 
@@ -38,7 +38,7 @@
 
 <Page title={found.data?.username ?? t.members.user} trail={[{ label: menu.users, href: link('/users') }]}>
   {#snippet badges()}
-    {#if found.data?.sysadmin_flag}<Badge tone="info">{t.users.administrator}</Badge>{/if}
+    {#if found.data && administers(found.data)}<Badge tone="info">{t.users.administrator}</Badge>{/if}
   {/snippet}
   {#snippet actions()}
     {#if found.data}

@@ -6,7 +6,7 @@
   import { Badge, Empty, Field, FormDialog, PagedTable, Time, type PageQuery } from '@/parts';
   import t from '@text/access';
   import common from '@text/frame';
-  import { signsInAt } from './users';
+  import { administers, signsInAt } from './users';
   import UserState from './UserState.svelte';
 
   let draft = $state<Record<'username' | 'realname' | 'email' | 'password', string>>();
@@ -44,7 +44,7 @@
     <td>
       <div class="row">
         <a href={link(`/users/${user.user_id}`)}>{user.username}</a>
-        {#if user.sysadmin_flag}<Badge tone="info">{t.users.administrator}</Badge>{/if}
+        {#if administers(user)}<Badge tone="info">{t.users.administrator}</Badge>{/if}
       </div>
       {#if user.realname}<div class="muted small">{user.realname}</div>{/if}
     </td>

@@ -10,7 +10,7 @@ use crate::registry::bringing::Windows;
 use crate::registry::governed::{ItemContext, check_short_name, invalid};
 
 /// Most entries of one list, and of the list of sites.
-const MAX_LISTED: usize = 64;
+const MAX_LISTED: usize = 128;
 const MAX_SITES: usize = 256;
 
 /// Most bytes of all lists together, so that the policy fits a record.
@@ -52,19 +52,19 @@ fn is_platform(text: &str) -> bool {
 
 fn lists(policy: &PlacementPolicy) -> [ListRule<'_>; 10] {
     let rule = |field, entries, is_good, form| ListRule { field, entries, is_good, form };
-    let tag_form = "a tag, with * as the only wildcard, such as release-*";
+    let tag_form = "a tag or a pattern of tags, such as release-*";
     [
         rule(
             "projects",
             &policy.projects,
             (|text| is_made_of(text, "._-*") && is_lower_case(text)) as fn(&str) -> bool,
-            "a project in lower case, with * as the only wildcard, such as shop-*",
+            "a project or a pattern of projects in lower case, such as shop-*",
         ),
         rule(
             "repositories",
             &policy.repositories,
             |text| is_made_of(text, "._-/*") && is_lower_case(text) && !text.split('/').any(str::is_empty),
-            "a repository in lower case, without project and tag, with * and ** as wildcards, such as web/**",
+            "a repository or a pattern of them in lower case, without project and tag, such as web/**",
         ),
         rule("tags", &policy.tags, |text| is_made_of(text, "._-*"), tag_form),
         rule("except_tags", &policy.except_tags, |text| is_made_of(text, "._-*"), tag_form),

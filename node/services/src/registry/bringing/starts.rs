@@ -1,0 +1,63 @@
+//! The starts of preheat policies, which Harbor's clients follow as executions. State: the latest ones that were ordered at
+//! this site, in one local value.
+
+use protocol::Timestamp;
+use protocol::record::governed::PlacementPolicy;
+use serde::{Deserialize, Serialize};
+
+use crate::policy::AdminPermit;
+use crate::registry::{InternalFault, Registry};
+
+const ROW: &str = "preheat.starts";
+
+/// The most starts that are kept, of all policies together.
+const KEPT: usize = 500;
+
+/// One start of a policy.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct PreheatStart {
+    /// Its id. Ids grow at each site, and differ from that of the policy.
+    pub id: u32,
+    /// When it was ordered.
+    pub at: Timestamp,
+    /// The id of the policy, and the time of its creation.
+    policy: (u32, Timestamp),
+}
+
+impl Registry {
+    async fn stored_starts(&self) -> Result<Vec<PreheatStart>, InternalFault> {
+        let stored = self.store.meta().local(ROW.to_owned()).await?;
+        Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default())
+    }
+
+    /// The starts of a policy, the newest first.
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn preheat_starts(
+        &self,
+        _permit: &AdminPermit,
+        policy: &PlacementPolicy,
+    ) -> Result<Vec<PreheatStart>, InternalFault> {
+        let all = self.stored_starts().await?;
+        Ok(all.into_iter().filter(|start| start.policy == (policy.id, policy.created)).collect())
+    }
+
+    /// Stores a start of a policy, and returns its id.
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn add_preheat_start(
+        &self,
+        _permit: &AdminPermit,
+        policy: &PlacementPolicy,
+    ) -> Result<u32, InternalFault> {
+        let _turn = self.bringing.starting.lock().await;
+        let mut all = self.stored_starts().await?;
+        let id = all.first().map_or(0, |last| last.id).max(policy.id).saturating_add(1);
+        all.insert(0, PreheatStart { id, at: self.now(), policy: (policy.id, policy.created) });
+        all.truncate(KEPT);
+        self.store.meta().put_locals(vec![(ROW.to_owned(), serde_json::to_vec(&all).ok())]).await?;
+        Ok(id)
+    }
+}
