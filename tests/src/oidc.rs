@@ -32,7 +32,8 @@ impl TestProvider {
     /// Starts a provider that sends browsers back to the nodes at these addresses.
     pub fn start(nodes: &[String]) -> Self {
         let (folder, authority, port) = (tempfile::tempdir().expect("a directory"), Authority::new(), port::free());
-        let back: Vec<_> = nodes.iter().map(|node| format!("{node}/c/oidc/callback")).collect();
+        let back: Vec<_> =
+            nodes.iter().flat_map(|node| ["", "/partner"].map(|own| format!("{node}/c/oidc/callback{own}"))).collect();
         let state = json!({
             "issuer": format!("https://127.0.0.1:{port}"), "port": port, "redirect_uris": back, "people": {},
             "certificate": authority.certificate(), "key": authority.key(),

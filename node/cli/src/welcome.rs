@@ -34,6 +34,8 @@ pub struct WelcomeAddress {
     pub registry: String,
     /// Whether clients will refuse it because it speaks no TLS.
     pub insecure: bool,
+    /// Set if the configuration gives no name, so that this is the machine's name or address.
+    pub is_guess: bool,
 }
 
 impl WelcomeAddress {
@@ -45,7 +47,7 @@ impl WelcomeAddress {
             let url = url.trim_end_matches('/').to_owned();
             let registry = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest).to_owned();
             let insecure = url.starts_with("http://") && !bound.ip().is_loopback();
-            return Self { url, registry, insecure };
+            return Self { url, registry, insecure, is_guess: false };
         }
         // What the certificate is for comes before what the machine is called.
         let certified = config.http.hosts().unwrap_or_default().into_iter().find_map(|host| match host {
@@ -57,7 +59,7 @@ impl WelcomeAddress {
             // Without a dot or a port Docker takes it for a part of Docker Hub.
             let registry =
                 if bound.port() == 443 && name.contains('.') { name } else { format!("{name}:{}", bound.port()) };
-            return Self { url: format!("https://{registry}"), registry, insecure: false };
+            return Self { url: format!("https://{registry}"), registry, insecure: false, is_guess: false };
         }
         let host = match bound.ip() {
             ip if ip.is_unspecified() && !host_name.is_empty() => host_name.to_owned(),
@@ -68,7 +70,7 @@ impl WelcomeAddress {
         let registry = format!("{host}:{}", bound.port());
         let url = format!("{}://{registry}", if tls { "https" } else { "http" });
         // Clients take HTTP from loopback addresses without being asked.
-        Self { url, registry, insecure: !tls && !bound.ip().is_loopback() }
+        Self { url, registry, insecure: !tls && !bound.ip().is_loopback(), is_guess: true }
     }
 }
 
@@ -148,6 +150,7 @@ mod tests {
         assert_eq!(named("reg", "0.0.0.0:443"), "https://reg:443");
         let proxied = address("10.0.0.1:5000", |config| config.http.public_url = Some("https://r.example.org/".into()));
         assert_eq!((proxied.registry.as_str(), proxied.insecure), ("r.example.org", false));
+        assert!(open.is_guess && secure.is_guess && !proxied.is_guess);
         assert_eq!(address("[::1]:5000", |_| {}).registry, "[::1]:5000");
     }
 

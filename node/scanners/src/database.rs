@@ -5,6 +5,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use flate2::read::GzDecoder;
 use protocol::seam::File;
@@ -18,6 +19,9 @@ pub(crate) const METADATA: &str = "metadata.json";
 
 /// The digest of the layer from which a database was unpacked. It is written last, and removed first.
 const SOURCE: &str = "source";
+
+/// A `NextUpdate` that is further ahead than this is not believed.
+const LONGEST_WAIT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Which of Trivy's two databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,21 +57,28 @@ pub struct TrivyDatabase {
     pub source: Digest,
     /// When it was made.
     pub made: Timestamp,
+    /// Its `NextUpdate`, before which Trivy itself asks for no newer one.
+    next_update: Timestamp,
     pub(crate) path: PathBuf,
     folder: ScannerFolder,
     is_kept: AtomicBool,
 }
 
-fn made(folder: &Path) -> Result<Timestamp, TrivyError> {
+/// When a database was made, and when the next one is due.
+fn dates(folder: &Path) -> Result<(Timestamp, Timestamp), TrivyError> {
     #[derive(Deserialize)]
     struct Metadata {
         #[serde(rename = "UpdatedAt")]
         updated: String,
+        #[serde(rename = "NextUpdate")]
+        next: Option<String>,
     }
     let metadata = fs::File::open(folder.join(METADATA)).ok();
     let metadata = metadata.and_then(|file| serde_json::from_reader::<_, Metadata>(file.take(4096)).ok());
-    let made = metadata.map(|metadata| read_time(&metadata.updated)).filter(|made| made.0 > 0);
-    made.ok_or_else(|| TrivyError::Database(format!("its {METADATA} does not say when it was made")))
+    let dates = metadata.map(|it| (read_time(&it.updated), read_time(&it.next.unwrap_or_default())));
+    dates
+        .filter(|(made, _)| made.0 > 0)
+        .ok_or_else(|| TrivyError::Database(format!("its {METADATA} does not say when it was made")))
 }
 
 fn unpack_into(folder: &Path, kind: DatabaseKind, layer: Arc<dyn File>, room: u64) -> Result<(), TrivyError> {
@@ -102,9 +113,10 @@ impl TrivyDatabase {
             for entry in fs::read_dir(all)? {
                 let path = entry?.path();
                 let source = fs::read_to_string(path.join(SOURCE)).ok().and_then(|text| text.parse().ok());
-                match source.zip(made(&path).ok()) {
-                    Some((source, made)) => {
-                        found.push(Self { source, made, path, folder: folder_of_all.clone(), is_kept: true.into() });
+                match source.zip(dates(&path).ok()) {
+                    Some((source, (made, next_update))) => {
+                        let folder = folder_of_all.clone();
+                        found.push(Self { source, made, next_update, path, folder, is_kept: true.into() });
                     }
                     None => fs::remove_dir_all(path)?,
                 }
@@ -130,16 +142,22 @@ impl TrivyDatabase {
         let (work, owner) = (folder.work().await?, folder.clone());
         let unpack = move || {
             unpack_into(&work.path, kind, layer, room)?;
-            let (made, all) = (made(&work.path)?, owner.path.join(kind.folder()));
+            let ((made, next_update), all) = (dates(&work.path)?, owner.path.join(kind.folder()));
             let mut name = std::ffi::OsString::from(format!("{}-", made.0));
             name.extend(work.path.file_name());
             let path = all.join(name);
             crate::folder::create_private(&all)?;
             fs::rename(&work.path, &path)?;
             drop(work);
-            Ok(Self { source, made, path, folder: owner, is_kept: false.into() })
+            Ok(Self { source, made, next_update, path, folder: owner, is_kept: false.into() })
         };
         folder.blocking(unpack).await
+    }
+
+    /// Tells whether its publisher expects it to be replaced by now.
+    #[must_use]
+    pub fn is_due(&self, now: Timestamp) -> bool {
+        self.next_update <= now || self.next_update.since(now) > LONGEST_WAIT
     }
 
     /// Keeps it, also over a restart.
@@ -164,6 +182,34 @@ impl Drop for TrivyDatabase {
     fn drop(&mut self) {
         if !*self.is_kept.get_mut() {
             self.folder.discard(std::mem::take(&mut self.path));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ground::workers::TaskScope;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_database_is_due_at_its_next_update_also_after_a_restart() {
+        let data = tempfile::tempdir().unwrap();
+        let (folder, kind) = (ScannerFolder::open(data.path(), TaskScope::new()).await, DatabaseKind::JavaIndex);
+        let kept = folder.path.join(kind.folder()).join("kept");
+        fs::create_dir_all(&kept).unwrap();
+        fs::write(kept.join(SOURCE), Digest::sha256(b"").to_string()).unwrap();
+        for (next, is_due) in [
+            (r#""2026-03-04T00:00:00.123456789Z""#, false),
+            (r#""2026-03-02T00:00:00Z""#, true),
+            (r#""2027-03-04T00:00:00Z""#, true),
+            (r#""soon""#, true),
+            ("null", true),
+        ] {
+            let metadata = format!(r#"{{"UpdatedAt": "2026-03-01T00:00:00Z", "NextUpdate": {next}}}"#);
+            fs::write(kept.join(METADATA), metadata).unwrap();
+            let database = TrivyDatabase::open(&folder, kind).await.unwrap();
+            assert_eq!(database.is_due(read_time("2026-03-02T00:00:00Z")), is_due, "{next}");
         }
     }
 }

@@ -138,16 +138,30 @@ async fn watch(process: Pid, work: &WorkFolder, bounds: ProcessBounds) -> TrivyE
     }
 }
 
-/// Reads to the end, and keeps the last lines.
-async fn read_lines(output: Option<impl AsyncRead + Unpin>, lines: &mut VecDeque<String>) {
+/// Reads to the end, passes each line to `each`, and keeps the last lines. `place` is the scanner's folder: members of a
+/// project read the log, and need not know where the data directory is.
+async fn read_lines(
+    output: Option<impl AsyncRead + Unpin>,
+    lines: &mut VecDeque<String>,
+    place: &str,
+    each: &(dyn Fn(&str) + Send + Sync),
+) {
     let Some(mut output) = output.map(BufReader::new) else { return };
-    let mut line = Vec::new();
-    while (&mut output).take(LINE_BYTES).read_until(b'\n', &mut line).await.is_ok_and(|read| read > 0) {
+    let mut bytes = Vec::new();
+    while (&mut output).take(LINE_BYTES).read_until(b'\n', &mut bytes).await.is_ok_and(|read| read > 0) {
+        let line = String::from_utf8_lossy(&bytes).trim_end().replace(char::is_control, " ").replace(place, "scanner");
+        bytes.clear();
+        // With `--debug`, the causes of a fatal error follow on lines of their own, between stack frames.
+        if let Some(fatal) = lines.back_mut().filter(|last| last.contains(" FATAL ") && line.starts_with(' ')) {
+            let cause = line.strip_prefix("  -").filter(|_| (fatal.len() as u64) < LINE_BYTES);
+            fatal.extend(cause);
+            continue;
+        }
+        each(&line);
         if lines.len() == LINES {
             lines.pop_front();
         }
-        lines.push_back(String::from_utf8_lossy(&line).trim_end().replace(char::is_control, " "));
-        line.clear();
+        lines.push_back(line);
     }
 }
 
@@ -156,11 +170,14 @@ fn failure(status: ExitStatus, said: &VecDeque<String>, bounds: ProcessBounds) -
     match fatal.or(said.back().map(String::as_str)) {
         Some(line) if line.contains("file too large") => TrivyError::TooMuchDisk(bounds.disk),
         Some(line) if status.signal().is_none() => TrivyError::Failed(line.trim_start_matches("Fatal error ").into()),
+        _ if status.signal() == Some(Signal::KILL.as_raw()) => {
+            TrivyError::Failed("it was killed, probably because the machine or its cgroup ran out of memory".into())
+        }
         _ => TrivyError::Failed(status.to_string()),
     }
 }
 
-/// Runs a program in a working folder and returns the end of its standard output. `log` gets the end of its standard error.
+/// Runs a program in a working folder and returns the end of its standard output. `log` gets each line of its standard error.
 /// The program is killed when the future is dropped.
 pub(crate) async fn run(
     program: &Path,
@@ -183,8 +200,12 @@ pub(crate) async fn run(
     let mut group = Group(Some(process));
     confine(process, bounds);
     let (mut printed, mut said) = (VecDeque::new(), VecDeque::new());
+    let place = work.of.path.to_string_lossy();
     let to_its_end = async {
-        tokio::join!(read_lines(child.stdout.take(), &mut printed), read_lines(child.stderr.take(), &mut said));
+        tokio::join!(
+            read_lines(child.stdout.take(), &mut printed, &place, &|_| {}),
+            read_lines(child.stderr.take(), &mut said, &place, log)
+        );
         let status = child.wait().await;
         group.0 = None;
         status
@@ -195,12 +216,6 @@ pub(crate) async fn run(
         () = tokio::time::sleep(bounds.time) => Err(TrivyError::TooSlow(bounds.time)),
     };
     drop(group);
-    // Members of a project read the log, and need not know where the data directory is.
-    let place = work.of.path.to_string_lossy();
-    for line in &mut said {
-        *line = line.replace(&*place, "scanner");
-        log(line);
-    }
     match ended? {
         status if status.success() => Ok(printed.into()),
         status => Err(failure(status, &said, bounds)),
@@ -247,5 +262,8 @@ mod tests {
         assert_eq!(shell("seq 5000", WIDE).await.unwrap().len(), LINES);
         let failed = shell("printf 'now\\tFATAL\\tFatal error\\tno layers\\nmore\\n' >&2; exit 1", WIDE).await;
         assert_eq!(failed.unwrap_err().to_string(), "Trivy failed: no layers");
+        let traced = r"printf 'now\tFATAL\tFatal error\n  - scan:\n    main.go:9\n  - no layers\n' >&2; exit 1";
+        assert_eq!(shell(traced, WIDE).await.unwrap_err().to_string(), "Trivy failed: scan: no layers");
+        assert!(shell("kill -9 $$", WIDE).await.unwrap_err().to_string().contains("ran out of memory"));
     }
 }

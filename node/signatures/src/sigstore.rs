@@ -56,6 +56,10 @@ impl Root {
     }
 
     pub(crate) fn parse(json: &str) -> Result<Self, String> {
+        let mut documents = serde_json::Deserializer::from_str(json).into_iter::<serde::de::IgnoredAny>();
+        if documents.nth(1).is_some_and(|second| second.is_ok()) {
+            return Err("it holds several roots: create a signer for each line".to_owned());
+        }
         guarded(|| {
             let root = TrustedRoot::from_json(json).map_err(|error| error.to_string())?;
             let certificates = root.certificate_authorities.iter().flat_map(|ca| &ca.cert_chain.certificates);

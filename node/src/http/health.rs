@@ -5,7 +5,7 @@
 //! `read-only` in the body and in the metrics. It is not ready before it has recovered, before the first reconciliation
 //! after a join, and while it drains.
 
-use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 
 use super::body::Body;
@@ -73,6 +73,19 @@ fn text(status: StatusCode, body: &'static str) -> Response {
     response
 }
 
+/// Converts `OpenMetrics` to the older format of Prometheus, whose comments name a counter with its `_total`.
+fn in_prometheus_text(numbers: &str) -> String {
+    let counters: Vec<_> =
+        numbers.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.strip_suffix(" counter")).collect();
+    let converted = |line: &str| match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
+        ["#", word @ ("HELP" | "TYPE"), name, rest] if counters.contains(&name) => {
+            format!("# {word} {name}_total {rest}")
+        }
+        _ => line.to_owned(),
+    };
+    numbers.split_inclusive('\n').map(converted).collect()
+}
+
 async fn metrics(call: &mut Call) -> Response {
     if let Some(status) = call.app.certificate.get().map(|source| source.status()) {
         let expiry = status.validity.map_or(0, |dates| dates.not_after.as_secs());
@@ -82,8 +95,13 @@ async fn metrics(call: &mut Call) -> Response {
     let all = call.app.metrics().render();
     let numbers: String =
         all.split_inclusive('\n').filter(|line| !hidden.iter().any(|label| line.contains(label))).collect();
+    let (numbers, kind) = if call.accepts(ACCEPT, "text/plain") && !call.accepts(ACCEPT, "application/openmetrics-text")
+    {
+        (in_prometheus_text(&numbers), "text/plain; version=0.0.4; charset=utf-8")
+    } else {
+        (numbers, "application/openmetrics-text; version=1.0.0; charset=utf-8")
+    };
     let mut response = Response::new(Body::full(numbers));
-    let kind = HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
-    response.headers_mut().insert(CONTENT_TYPE, kind);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }

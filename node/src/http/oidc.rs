@@ -36,6 +36,7 @@ pub(super) fn router() -> Router {
     Router::new()
         .route("/c/oidc/login", get(begin).head(only_get).fallback(only_get))
         .route(CALLBACK_PATH, get(callback).head(only_get).fallback(only_get))
+        .route(&format!("{CALLBACK_PATH}/{{provider}}"), get(callback).head(only_get).fallback(only_get))
         .route("/c/oidc/logout", get(log_out).head(only_get).fallback(only_get))
         .route("/c/oidc/device", post(begin_device).fallback(only_post))
         .route("/c/oidc/device/poll", post(poll_device).fallback(only_post))
@@ -155,8 +156,8 @@ async fn callback(current: CurrentRequest) -> Result<Response, Error> {
     };
     let outcome = match query.one("code")? {
         Some(code) => {
-            let (answer, base) = (ProviderAnswer { state, code, issuer: query.one("iss")? }, call.base());
-            let registry = call.registry();
+            let answer = ProviderAnswer { path: call.path(), state, code, issuer: query.one("iss")? };
+            let (registry, base) = (call.registry(), call.base());
             Box::pin(registry.finish_browser_login(call.authenticator(), (&login, answer), &base, surveys::party(call)))
                 .await
         }

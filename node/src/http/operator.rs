@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use ground::world::SocketPath;
 use tokio::net::UnixListener;
 
 /// Mode of a directory only its owner can enter.
@@ -24,13 +25,12 @@ pub fn bind(path: &Path) -> io::Result<UnixListener> {
         Ok(()) | Err(_) => {}
     }
     std::fs::set_permissions(&run, std::fs::Permissions::from_mode(PRIVATE))?;
-    // A short name: the whole path of a socket has at most 107 bytes.
     let made = run.join("s");
     match std::fs::remove_file(&made) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    let listener = UnixListener::bind(&made)?;
+    let listener = UnixListener::bind(SocketPath::of(&made)?.path())?;
     std::fs::set_permissions(&made, std::fs::Permissions::from_mode(0o600))?;
     std::fs::rename(&made, path)?;
     Ok(listener)
@@ -59,5 +59,17 @@ mod tests {
         let listener = bind(&path).unwrap();
         assert!(tokio::net::UnixStream::connect(&path).await.is_ok());
         drop(listener);
+    }
+
+    #[tokio::test]
+    async fn a_data_directory_may_have_a_path_of_any_length() {
+        let dir = Scratch::new();
+        for length in (1..=120).chain([255]) {
+            let folder = dir.path(&"d".repeat(length));
+            std::fs::create_dir(&folder).unwrap();
+            let path = folder.join("portolan.sock");
+            let _listener = bind(&path).unwrap();
+            tokio::net::UnixStream::connect(SocketPath::of(&path).unwrap().path()).await.unwrap();
+        }
     }
 }

@@ -40,6 +40,9 @@ pub struct OidcProviderReq {
     pub parameters: Option<BTreeSet<String>>,
     /// Whether a log-out also ends the session at the provider.
     pub logout: Option<bool>,
+    /// True: the redirect URI is `/c/oidc/callback/NAME`. False: it is `/c/oidc/callback`. By default a new provider gets its
+    /// own if another has that one.
+    pub own_redirect_uri: Option<bool>,
     /// How often the provider is asked about each person, such as `30m`. `0`: every hour.
     pub refresh: Option<String>,
     pub disabled: Option<bool>,
@@ -69,6 +72,8 @@ pub struct OidcProviderInfo {
     pub admin_groups: BTreeSet<String>,
     pub parameters: BTreeSet<String>,
     pub logout: bool,
+    #[serde(default)]
+    pub own_redirect_uri: bool,
     pub refresh: String,
     pub disabled: bool,
     /// The number of accounts that belong to it.

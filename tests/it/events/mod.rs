@@ -167,3 +167,22 @@ fn webhooks_come_by_apply_and_by_import_which_sends_no_event() {
     let text = receiver.until(200, 1)[0].body["text"].to_string();
     assert!(text.contains("Pushed: shop/app:new by admin"), "{text}");
 }
+
+#[test]
+fn events_name_the_public_host_and_without_one_a_new_webhook_warns() {
+    let mut node = TestNode::plain();
+    let receiver = Receiver::for_node(&node);
+    let warns = |node: &TestNode, name: &str| {
+        let created =
+            node.cli(&["project", "webhook", "library", "create", name, "--event", "push", "--url", &receiver.url]);
+        created.expect_success().everything().contains("http.public_url")
+    };
+    assert!(warns(&node, "first"));
+    node.stop();
+    node.setup_mut().environment.push(("PORTOLAN__HTTP__PUBLIC_URL".into(), "http://registry.example.org".into()));
+    node.restart();
+    assert!(!warns(&node, "second"));
+    node.cli(&["project", "webhook", "library", "test", "first"]).expect_success();
+    let event = receiver.until(200, 1).remove(0).body;
+    assert_eq!(event["event_data"]["resources"][0]["resource_url"], "registry.example.org/library/webhook-test:test");
+}

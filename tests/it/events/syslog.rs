@@ -1,6 +1,9 @@
 //! The audit log reaches a real rsyslog, and a purge keeps what was not forwarded.
 
+use std::io::Read as _;
+use std::net::TcpListener;
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tests::node::{Setup, TestNode};
@@ -86,4 +89,32 @@ fn the_audit_log_reaches_rsyslog_by_tcp_tls_and_udp_also_after_an_outage_a_purge
             text.contains(&format!("\n{input} 1 110 portolan create_project {{")).then_some(())
         });
     }
+}
+
+#[test]
+fn entries_that_were_never_acknowledged_are_sent_again() {
+    // With a full receive buffer the server acknowledges nothing more, as behind a dead link.
+    let (node, server) = (TestNode::plain(), TcpListener::bind("127.0.0.1:0").unwrap());
+    rustix::net::sockopt::set_socket_recv_buffer_size(&server, 1).unwrap();
+    server.set_nonblocking(true).unwrap();
+    let accept = || wait::until("a connection", SOON, || server.accept().ok()).0;
+    node.cli(&["settings", "set", &format!("audit_log_forward_endpoint={}", server.local_addr().unwrap())])
+        .expect_success();
+    let (stuck, names) = (accept(), (10..30).map(|number| format!("during-{number}")).collect::<Vec<_>>());
+    names.iter().for_each(|name| push::project(&node.admin(), name, false));
+    // The outage lasts longer than the node waits for a connection to close.
+    std::thread::sleep(Duration::from_millis(2500));
+    let mut received = vec![0; 1 << 16];
+    let acknowledged = stuck.peek(&mut received).unwrap();
+    received.truncate(acknowledged);
+    let has_all = |bytes: &[u8]| names.iter().all(|name| String::from_utf8_lossy(bytes).contains(name));
+    assert!(!has_all(&received));
+    drop(stuck);
+
+    let mut next = accept();
+    next.set_nonblocking(true).unwrap();
+    wait::until("the entries of the outage", SOON, || {
+        let _would_block = next.read_to_end(&mut received);
+        has_all(&received).then_some(())
+    });
 }

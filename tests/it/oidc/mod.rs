@@ -4,6 +4,7 @@ mod dex;
 mod harbor;
 mod keys;
 mod people;
+mod providers;
 mod sites;
 mod workloads;
 

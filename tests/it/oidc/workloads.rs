@@ -70,6 +70,11 @@ fn a_token_logs_in_as_its_robot_only_with_the_issuers_key_our_audience_and_the_e
     wait::until("the fetched keys", SOON, || {
         (said(&node, &["identity", "workload", "show", "release"])["status"] == "ready").then_some(())
     });
+    said(&node, &["identity", "workload", "edit", "release", "--issuer", &format!("{}/", issuer.issuer())]);
+    let status = || said(&node, &["identity", "workload", "show", "release"])["status"].to_string();
+    wait::until("a word about the final slash", SOON, || status().contains("calls itself").then_some(()));
+    said(&node, &["identity", "workload", "edit", "release", "--issuer", &issuer.issuer()]);
+    wait::until("the keys again", SOON, || (status() == r#""ready""#).then_some(()));
     let before = job(&issuer, 7);
     assert!(pulls(&node, "any", &before) && !pulls(&node, "any", &job(&issuer, 77)));
 

@@ -39,6 +39,32 @@ fn all_ways_share_one_cache_and_none_leads_to_local_projects() {
 }
 
 #[test]
+fn a_mirror_path_may_name_the_project() {
+    let Some(upstream) = Upstream::start(false) else { return };
+    let [nested, bare, owned] =
+        ["library/app", "pause", "hub/pause"].map(|name| push::image(&upstream.web(), name, "v1", name).manifest);
+    let (edge, ns) = (Edge::of(&upstream, &[]), upstream.url().replace("http://", ""));
+    let get = |name: &str| edge.web().get(&format!("/v2/{name}/manifests/v1?ns={ns}"));
+    for (name, manifest) in [("hub/library/app", &nested), ("hub/pause", &bare), ("hub/hub/pause", &owned)] {
+        assert_eq!(&get(name).expect(200).body, manifest, "{name}");
+    }
+    edge.cli(&["project", "edit", "hub", "--public", "false"]);
+    get("hub/library/app").expect(404);
+    edge.node.admin().get(&format!("/v2/hub/library/app/manifests/v1?ns={ns}")).expect(200);
+}
+
+#[test]
+fn ollama_is_told_where_to_read_the_ranges_of_a_blob() {
+    let Some(upstream) = Upstream::start(false) else { return };
+    let weights = push::image(&upstream.web(), "library/model", "v1", "weights").layers.remove(0);
+    let edge = Edge::of(&upstream, &[]);
+    let blob = format!("/v2/hub/library/model/blobs/{}", tests::image::digest_of(&weights));
+    let answer = edge.web().send("GET", &blob, &[("User-Agent", "ollama/0.24.0 (amd64 linux)")], &[]).expect(200);
+    let range = edge.web().send("GET", answer.header("Location"), &[("Range", "bytes=0-3")], &[]).expect(206);
+    assert_eq!(range.body, weights[..4]);
+}
+
+#[test]
 fn a_private_upstream_is_nobodys_mirror() {
     let Some(upstream) = Upstream::start(false) else { return };
     push::image(&upstream.web(), "library/app", "v1", "one");

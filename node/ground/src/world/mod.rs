@@ -12,11 +12,14 @@ mod entropy;
 #[cfg(any(test, feature = "testing"))]
 pub mod faulty;
 pub mod given;
+mod memory;
 mod network;
 mod no_sync;
 pub mod outbound;
 #[cfg(any(test, feature = "testing"))]
 pub mod scratch;
+mod send_queue;
+mod socket_path;
 #[cfg(any(test, feature = "testing"))]
 pub mod stepped;
 #[cfg(any(test, feature = "testing"))]
@@ -26,5 +29,8 @@ pub use clock::RealClock;
 pub use corrected::CorrectedClock;
 pub use disk::RealDisk;
 pub use entropy::RealEntropy;
+pub use memory::memory_limit;
 pub use network::{Connecting, Network, RealNetwork, Resolving, datagrams_to};
 pub use no_sync::NoSync;
+pub use send_queue::SendQueue;
+pub use socket_path::SocketPath;

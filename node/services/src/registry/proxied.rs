@@ -15,8 +15,18 @@ use crate::directory::{ProjectEntry, ProxySettings};
 use crate::fetch::FetchError;
 use crate::jobs::JobHandle;
 use crate::policy::{Permit, ProjectPermit, PullRight};
+use crate::proxy::RegistryVendor;
 use ground::workers::aside::wait_aside;
 use ground::workers::breathe;
+
+/// The kinds of registries that have names of one component, such as `pause`.
+const WITH_BARE_NAMES: [RegistryVendor; 5] = [
+    RegistryVendor::Registry,
+    RegistryVendor::Kubernetes,
+    RegistryVendor::Microsoft,
+    RegistryVendor::Ecr,
+    RegistryVendor::Acr,
+];
 
 /// A project that stands for a registry, to who names that registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +35,17 @@ pub struct MirrorProject {
     pub project: ProjectName,
     /// Whether those without an account are given what it has.
     pub open: bool,
+    /// Set if each name at the registry begins with an owner or a project, as `library/nginx` does.
+    has_owners: bool,
+}
+
+impl MirrorProject {
+    /// Tells whether a runtime has put this project in front of a name itself, as by containerd's `override_path`.
+    /// At a registry with owners, `PROJECT/app` is rather the image of an owner who is called like the project.
+    #[must_use]
+    pub fn is_named_in(&self, name: &RepositoryName) -> bool {
+        name.project_str() == self.project.as_str() && (!self.has_owners || name.path().contains('/'))
+    }
 }
 
 /// What is done at a pull, and why.
@@ -50,9 +71,12 @@ impl Registry {
             });
             let mut stands: Vec<_> = stands.collect();
             stands.sort_unstable_by_key(|(rank, _)| *rank);
+            let mut vendors = upstream.kind.parse().ok().into_iter().chain(RegistryVendor::of_host(ns));
+            let has_owners = vendors.any(|vendor| !WITH_BARE_NAMES.contains(&vendor));
             let stand_in = |project: &ProjectEntry| MirrorProject {
                 project: project.name.clone(),
                 open: upstream.open && project.settings.public,
+                has_owners,
             };
             stands.into_iter().map(|(_, project)| stand_in(project)).collect()
         })
@@ -318,5 +342,23 @@ impl Registry {
     #[must_use]
     pub const fn mirror(&self) -> &super::Mirror {
         &self.mirror
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_owner_who_is_called_like_the_project_is_not_taken_for_it() {
+        for (name, has_owners, is_named) in [
+            ("quay/coreos/etcd", true, true),
+            ("quay/busybox", true, false),
+            ("quay/busybox", false, true),
+            ("quayside/coreos/etcd", false, false),
+        ] {
+            let project = MirrorProject { project: "quay".parse().unwrap(), open: true, has_owners };
+            assert_eq!(project.is_named_in(&name.parse().unwrap()), is_named, "{name}");
+        }
     }
 }

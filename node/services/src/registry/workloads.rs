@@ -86,7 +86,7 @@ impl Registry {
 
     async fn fetch_keys_of(&self, origin: &KeyOrigin) -> Result<(), String> {
         let client = IssuerClient::new(&origin.0, &origin.1, false);
-        let (_, keys) = client.discover(self).await.map_err(|error| error.to_string())?;
+        let (discovery, keys) = client.discover(self).await.map_err(|error| error.to_string())?;
         let (text, ids) = (keys.to_json(), keys.ids());
         if text.len() > MAX_KEY_SET {
             return Err(format!("its key set has {} bytes, and at most {MAX_KEY_SET} are accepted", text.len()));
@@ -98,7 +98,18 @@ impl Registry {
             }
             Ok::<_, DirectoryError>(())
         };
-        self.directory.change(&self.directory.own_act("issuer keys"), store).await.map_err(|error| error.to_string())
+        self.directory
+            .change(&self.directory.own_act("issuer keys"), store)
+            .await
+            .map_err(|error| error.to_string())?;
+        // Discovery overlooks a final slash, but the issuer of a token is compared exactly.
+        if discovery.issuer != origin.0 {
+            return Err(format!(
+                "the issuer calls itself {:?}: use exactly that, or its tokens are refused",
+                discovery.issuer
+            ));
+        }
+        Ok(())
     }
 
     /// Why this site's last fetch of a trust's keys failed, if it did.

@@ -213,6 +213,13 @@ async fn numbers_name_upstreams_to_those_who_may_list_them() {
     let text = |answer: super::Answer| String::from_utf8(answer.body).unwrap();
     let anybody = text(edge.send("GET", "/metrics", "", b"").await);
     assert!(anybody.ends_with("# EOF\n") && !anybody.contains("there"), "{anybody}");
+    let older = text(edge.send("GET", "/metrics", "Accept: text/plain;version=0.0.4\r\n", b"").await);
+    for (numbers, has_suffix) in [(&anybody, false), (&older, true)] {
+        let counters = numbers.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.strip_suffix(" counter"));
+        let is_right =
+            |name: &str| name.ends_with("_total") == has_suffix && numbers.contains(&format!("# HELP {name} "));
+        assert_eq!(counters.map(is_right).reduce(|all, one| all && one), Some(true), "{numbers}");
+    }
     let administrator = text(edge.admin("GET", "/metrics", "", b"").await);
     assert!(administrator.contains("{upstream=\"there\"}"), "{administrator}");
     let seen = edge.get_by("", "/projects/hub").await.json();

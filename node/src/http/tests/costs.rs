@@ -50,7 +50,7 @@ const HOT: [HotRequest; 10] = [
     ("manifest by tag", By::Token, "GET", "/v2/open/app/manifests/1", 200, [31, 2800, 11, 0, 0]),
     ("manifest by digest", By::Token, "GET", "/v2/open/app/manifests/MANIFEST", 200, [29, 2700, 11, 0, 0]),
     ("manifest for nobody", By::Nobody, "GET", "/v2/open/app/manifests/1", 200, [32, 2600, 9, 0, 0]),
-    ("head of a blob", By::Token, "HEAD", "/v2/open/app/blobs/SMALL", 200, [29, 6100, 11, 0, 0]),
+    ("head of a blob", By::Token, "HEAD", "/v2/open/app/blobs/SMALL", 200, [29, 5000, 11, 0, 0]),
     ("configuration", By::Token, "GET", "/v2/open/app/blobs/CONFIG", 200, [26, 2500, 12, 0, 1000]),
     ("blob of 64 KiB", By::Token, "GET", "/v2/open/app/blobs/SMALL", 200, [26, 2600, 11, 0, 1]),
     ("blob of 2 MiB", By::Token, "GET", "/v2/open/app/blobs/LARGE", 200, [29, 2800, 15, 0, 8]),

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use http::StatusCode;
-use http::header::{IF_RANGE, RANGE, USER_AGENT};
+use http::header::{IF_RANGE, LOCATION, RANGE, USER_AGENT};
 use protocol::tree::GROUP;
 use protocol::{Digest, Reference, RepositoryName};
 
@@ -14,7 +14,7 @@ use super::super::body::{Body, Piece, read_whole};
 use super::super::call::Call;
 use super::super::error::Error;
 use super::super::sendfile::CachedPart;
-use super::{bare, is_known, not_modified, ranges, set_digest};
+use super::{bare, is_known, location, not_modified, ranges, set, set_digest};
 use crate::policy::{DeleteRight, PullRight, PushRight};
 use crate::registry::{BlobError, InternalFault, OpenBlob, ReadableBlob};
 use storage::meta::MetaError;
@@ -58,6 +58,10 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> 
     *response.status_mut() = plan.status;
     *response.headers_mut() = plan.headers;
     set_digest(&mut response, digest);
+    // Ollama reads its ranges from `Location`, and fails without one.
+    if call.header(USER_AGENT).is_some_and(|agent| agent.starts_with("ollama/")) {
+        set(&mut response, LOCATION, location::blob(name, digest));
+    }
     call.app.metrics().blobs_served.inc();
     Ok(response)
 }

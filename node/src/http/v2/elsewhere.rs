@@ -59,10 +59,17 @@ fn below(call: &Call) -> Option<&str> {
 }
 
 impl Elsewhere {
-    /// What is asked for, in the first project that stands for the registry and that whoever asks may pull from; `None`:
-    /// there is none. Why is not told.
-    pub(super) fn route(&self, call: &Call) -> Option<Route> {
-        let below = below(call)?;
+    /// The route in a project that stands for the registry and that the caller may pull from: the one that the path names,
+    /// or else the first. `None`: there is none. The reason is not told.
+    pub(super) fn route(&self, call: &Call, asked: &Route) -> Option<Route> {
+        let (below, name) = (below(call)?, asked.repository()?);
+        // Clients of the mirror listener can't put anything in front of a name.
+        if !matches!(call.origin.surface, Surface::Mirror(_))
+            && self.projects.iter().any(|project| project.is_named_in(name))
+            && call.gate().allows(&call.principal, RepositoryAction::Pull, name)
+        {
+            return Some(asked.clone());
+        }
         self.projects.iter().find_map(|project| {
             let route = Route::parse(&format!("/v2/{}/{below}", project.project)).ok()?;
             let is_open = project.open || !call.principal.is_anonymous();

@@ -63,7 +63,7 @@ pub(super) async fn answer(call: &mut Call, body: &mut Receiving) -> (&'static s
         return (label, Err(error));
     }
     let Some(elsewhere) = elsewhere else { return (label, handle(call, &route, body).await) };
-    let Some(within) = elsewhere.route(call) else { return (label, elsewhere::nothing(&route)) };
+    let Some(within) = elsewhere.route(call, &route) else { return (label, elsewhere::nothing(&route)) };
     let answer = handle(call, &within, body).await;
     (label, answer.map(|answer| elsewhere.named(answer)))
 }

@@ -49,6 +49,8 @@ pub struct OidcProvider {
     pub created: Timestamp,
     /// When it was last changed.
     pub updated: Timestamp,
+    /// Set if its redirect URI ends with its name. Otherwise it has Harbor's.
+    pub own_redirect_uri: bool,
 }
 
 layout!(OidcProvider {
@@ -72,6 +74,7 @@ layout!(OidcProvider {
     17 => refresh, level 2, optional;
     18 => created, level 2, optional;
     19 => updated, level 2, optional;
+    20 => own_redirect_uri, level 2, optional;
 });
 
 impl KindValue for OidcProvider {

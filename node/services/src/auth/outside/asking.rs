@@ -13,7 +13,7 @@ use protocol::roster::Roster as _;
 use serde::{Deserialize, Serialize};
 
 use super::contact::party_of;
-use super::{DIRECTORY_PATIENCE, Evidence, LoginFailure};
+use super::{DIRECTORY_LIMIT, Evidence, LoginFailure};
 use crate::auth::Authenticator;
 use crate::auth::password::MAX_LEN;
 use crate::directory::UserEntry;
@@ -54,7 +54,11 @@ impl Authenticator {
     ) -> Result<UserEntry, LoginFailure> {
         let (reach, clock) = (self.reach()?, &self.parts.clock);
         let until = clock.monotonic() + patience;
-        let here = if self.parts.directory.may_govern() { Some(self.check_here(evidence, party).await) } else { None };
+        let here = if self.parts.directory.may_govern() {
+            Some(self.check_here(evidence, party, patience.min(DIRECTORY_LIMIT)).await)
+        } else {
+            None
+        };
         let user = match here {
             Some(Ok(user)) => user,
             Some(Err(refusal @ LoginFailure::Refused(_))) => return Err(refusal),
@@ -98,10 +102,15 @@ impl Authenticator {
 
     /// A check limits its own wait for the source. Writing the outcome has more time, so that a slow disk does not turn a
     /// refusal into no answer.
-    async fn check_here(&self, evidence: &Evidence, party: Option<IpAddr>) -> Result<UserEntry, LoginFailure> {
+    async fn check_here(
+        &self,
+        evidence: &Evidence,
+        party: Option<IpAddr>,
+        limit: Duration,
+    ) -> Result<UserEntry, LoginFailure> {
         tokio::select! {
-            outcome = Box::pin(self.check_evidence(evidence, party)) => outcome,
-            () = self.parts.clock.sleep(DIRECTORY_PATIENCE + WRITING) => {
+            outcome = Box::pin(self.check_evidence(evidence, party, limit)) => outcome,
+            () = self.parts.clock.sleep(limit + WRITING) => {
                 Err(LoginFailure::Unavailable("the check did not end in time".into()))
             }
         }
@@ -187,7 +196,7 @@ impl Authenticator {
         }
         let name = login.to_lowercase();
         let begun = self.turn_to_guess(&name).await?;
-        let outcome = self.check_here(evidence, party).await;
+        let outcome = self.check_here(evidence, party, DIRECTORY_LIMIT).await;
         if !matches!(outcome, Err(LoginFailure::Refused(_))) {
             self.failures().take_back(&name, None, begun);
         }

@@ -9,7 +9,7 @@ use storage::meta::Credential;
 
 use super::asking::CROWDED;
 use super::contact::party_of;
-use super::{DIRECTORY_PATIENCE, Evidence, LoginFailure, refusal_words};
+use super::{DIRECTORY_LIMIT, DIRECTORY_PATIENCE, Evidence, LoginFailure, refusal_words};
 use crate::auth::ldap::{GroupParents, LdapFailure, LdapSession, PasswordVerdict};
 use crate::auth::line::Full;
 use crate::auth::password::Verifier;
@@ -19,7 +19,7 @@ use crate::directory::{DirectoryLogin, OutsidePerson, UserEntry};
 /// After a log-in has waited in vain, kept passwords count at once for so long.
 const QUIET: Duration = Duration::from_secs(10);
 /// How long a log-in waits for an authority when no kept password could count instead.
-const FIRST_PATIENCE: Duration = Duration::from_secs(6);
+const FIRST_PATIENCE: Duration = DIRECTORY_LIMIT.saturating_add(Duration::from_secs(4));
 /// For so long after a log-in without an answer, refusals mention that a directory is away.
 const AWAY: Duration = Duration::from_secs(60);
 
@@ -60,8 +60,15 @@ impl Authenticator {
         password: &ClientSecret,
         party: Option<IpAddr>,
     ) -> Result<Option<(UserEntry, Credential)>, AuthError> {
+        let is_kept = match login.user.as_ref().filter(|user| user.is.verifier.is_some()) {
+            Some(user) => Some(self.is_kept_password(Some(user), password, party).await?),
+            None => None,
+        };
+        let kept = async || match is_kept {
+            Some(is_kept) => Ok(is_kept),
+            None => self.is_kept_password(None, password, party).await,
+        };
         let begun = self.parts.clock.monotonic();
-        let kept = async || self.is_kept_password(login.user.as_ref(), password, party).await;
         let by_verifier = || login.user.clone().map(|user| (user, Credential::KeptPassword));
         let nearby = Box::pin(self.ask_own_directory(login, password, party)).await;
         let by_nearby = match &nearby {
@@ -84,8 +91,7 @@ impl Authenticator {
         }
         let (directory, name) = (login.directory, login.login.clone());
         let evidence = Evidence::Password { directory, login: name, password: password.reveal().into() };
-        let has_fallback = nearby.is_some() || login.user.as_ref().is_some_and(|user| user.is.verifier.is_some());
-        let patience = if has_fallback || is_silent { DIRECTORY_PATIENCE } else { FIRST_PATIENCE };
+        let patience = if nearby.is_some() || is_kept == Some(true) { DIRECTORY_PATIENCE } else { FIRST_PATIENCE };
         let outcome = self
             .present(&evidence, party, patience.saturating_sub(self.parts.clock.monotonic().saturating_sub(begun)))
             .await;
@@ -141,7 +147,7 @@ impl Authenticator {
         // A first log-in needs an authority anyway.
         let directory = login.directory.filter(|_| login.user.is_some() && !self.parts.directory.may_govern())?;
         tokio::select! {
-            answer = self.ask_directories(Some(directory), &login.login, password, party) => {
+            answer = self.ask_directories(Some(directory), &login.login, password, party, DIRECTORY_PATIENCE) => {
                 answer.ok().map(|(directory, answer)| (SourceId::Ldap(directory.id), answer))
             }
             () = self.parts.clock.sleep(DIRECTORY_PATIENCE / 2) => None,
@@ -188,13 +194,14 @@ impl Authenticator {
         login: &str,
         password: &ClientSecret,
         party: Option<IpAddr>,
+        limit: Duration,
     ) -> Result<(LdapDirectory, DirectoryAnswer), LoginFailure> {
         let is_meant = |directory: &&LdapDirectory| !directory.disabled && only.is_none_or(|id| id == directory.id);
         let mut all: Vec<_> =
             self.parts.directory.read(|book| book.ldap_directories().filter(is_meant).cloned().collect());
         // One that is down must not use up the time of the others.
         all.sort_by_key(|directory| self.directory_contact(directory.id).failure.is_some());
-        let patience = DIRECTORY_PATIENCE.mul_f32(if all.len() > 1 { 0.45 } else { 0.95 });
+        let patience = limit.mul_f32(if all.len() > 1 { 0.45 } else { 0.95 });
         let contacts = &self.reach()?.contacts;
         let places = if self.has_account(only, login) { &contacts.known_names } else { &contacts.new_names };
         let turn = places.take(party_of(party)).await;
@@ -226,11 +233,16 @@ impl Authenticator {
         login: &str,
         password: &ClientSecret,
         party: Option<IpAddr>,
+        limit: Duration,
     ) -> Result<UserEntry, LoginFailure> {
         let (directory, answer) = tokio::select! {
-            answer = Box::pin(self.ask_directories(only, login, password, party)) => answer?,
-            () = self.parts.clock.sleep(DIRECTORY_PATIENCE) => {
-                return Err(LoginFailure::Unavailable("the directory did not answer within 2 s".into()));
+            answer = Box::pin(self.ask_directories(only, login, password, party, limit)) => answer?,
+            () = self.parts.clock.sleep(limit) => {
+                let why = format!("the directory did not answer within {:.0} s", limit.as_secs_f32());
+                if limit >= DIRECTORY_LIMIT {
+                    tracing::warn!(why, "a log-in failed: see `portolan identity test`");
+                }
+                return Err(LoginFailure::Unavailable(why));
             }
         };
         let source = SourceId::Ldap(directory.id);

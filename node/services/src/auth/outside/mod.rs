@@ -24,8 +24,10 @@ use ground::world::Network;
 pub use contact::DirectoryContact;
 pub use refresh::RefreshOutcome;
 
-/// How long a log-in waits for a directory.
-const DIRECTORY_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a log-in waits for a directory before the kept password counts instead.
+pub const DIRECTORY_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a log-in with any other password waits for it.
+pub const DIRECTORY_LIMIT: Duration = Duration::from_secs(10);
 
 /// What a person showed, in a form that an authority can check with the source. New variants go at the end.
 #[derive(Clone, Serialize, Deserialize)]
@@ -101,9 +103,14 @@ impl Authenticator {
     }
 
     /// Checks evidence with its source, and writes what follows from it. Only an authority gets here.
-    async fn check_evidence(&self, evidence: &Evidence, party: Option<IpAddr>) -> Result<UserEntry, LoginFailure> {
+    async fn check_evidence(
+        &self,
+        evidence: &Evidence,
+        party: Option<IpAddr>,
+        limit: Duration,
+    ) -> Result<UserEntry, LoginFailure> {
         let Evidence::Password { directory, login, password } = evidence;
-        Box::pin(self.check_with_directory(*directory, login, &ClientSecret::new(password), party)).await
+        Box::pin(self.check_with_directory(*directory, login, &ClientSecret::new(password), party, limit)).await
     }
 
     /// Creates or updates the account of a person whom their source accepts now.

@@ -16,7 +16,7 @@ mod send;
 mod syslog;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock, PoisonError};
 
 use ground::cost::Mutex;
 use ground::workers::places::{WorkLimits, WorkSlots};
@@ -59,11 +59,14 @@ pub(super) struct EventsState {
     queues: Mutex<BTreeMap<(ScopeId, u32), Arc<queue::WebhookQueue>>>,
     tests: WorkSlots,
     deliveries: WorkSlots,
+    /// The host in events, if the configuration names none.
+    guessed_host: OnceLock<String>,
 }
 
 impl Default for EventsState {
     fn default() -> Self {
-        Self { queues: Mutex::default(), tests: WorkSlots::new(TESTS), deliveries: WorkSlots::new(DELIVERIES) }
+        let (tests, deliveries) = (WorkSlots::new(TESTS), WorkSlots::new(DELIVERIES));
+        Self { queues: Mutex::default(), tests, deliveries, guessed_host: OnceLock::new() }
     }
 }
 

@@ -27,6 +27,20 @@ struct Surroundings {
 }
 
 impl Registry {
+    /// Notes that the host in events is only the machine's name or address.
+    pub fn note_guessed_host(&self, host: &str) {
+        self.events.guessed_host.get_or_init(|| host.to_owned());
+    }
+
+    /// A warning if a webhook's events may name a host that clients do not use. The `Host` of a push is no remedy: a
+    /// pusher could lead receivers to any registry with it.
+    pub(in crate::registry) fn host_warning(&self, hook: &Webhook) -> Option<String> {
+        let host = self.events.guessed_host.get().filter(|_| hook.format != WebhookFormat::Slack)?;
+        Some(format!(
+            "events of this site name the registry as {host}: if clients use another host, set http.public_url"
+        ))
+    }
+
     /// The body for an event.
     pub(super) async fn payload_of(&self, (scope, hook): (ScopeId, &Webhook), event: &RegistryEvent) -> String {
         let settings = |book: &crate::directory::DirectorySnapshot| {

@@ -18,7 +18,7 @@ const SETTING: &str = "audit_log_forward_endpoint";
 const PAGE: usize = 512;
 const PAGES: usize = 16;
 
-/// Entries count as received once the connection has stayed open for this long after them.
+/// Entries count as received once TCP has acknowledged them, and the connection has stayed open for this long after them.
 const CONFIRMED_AFTER: Duration = Duration::from_secs(1);
 
 /// The pause after a failure doubles from the first of these to the second.
@@ -143,7 +143,7 @@ impl Registry {
             Some((_, open)) => open,
             None => self.mirror.log_connection(endpoint.origin.clone(), endpoint.transport == Transport::Udp).await?,
         };
-        let host = self.syslog_host();
+        let (host, confirmed) = (self.syslog_host(), position);
         for _ in 0..PAGES {
             let entries = self.upkeep.audit().after(position, PAGE).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "the audit log can't be read for forwarding; this is tried again");
@@ -158,6 +158,9 @@ impl Registry {
             }
         }
         open.stays_open(CONFIRMED_AFTER).await?;
+        if position != confirmed {
+            open.acknowledged(CONFIRMED_AFTER).await?;
+        }
         *connection = Some((endpoint, open));
         Ok(position)
     }

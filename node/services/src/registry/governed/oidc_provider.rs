@@ -64,6 +64,12 @@ const FIELDS: &[FieldSpec] = &[
     FieldSpec::new("admin_groups", Set("GROUP"), "Group whose members administer the system").flag("admin-group"),
     FieldSpec::new("parameters", Set("NAME=VALUE"), "Further parameter of the authorization request").flag("parameter"),
     FieldSpec::new("logout", Switch, "A log-out also ends the session at the provider"),
+    FieldSpec::new(
+        "own_redirect_uri",
+        Switch,
+        "Its redirect URI is /c/oidc/callback/NAME. Default: true if another provider has /c/oidc/callback",
+    )
+    .flag("own-redirect-uri"),
     FieldSpec::new("refresh", Period, "How often the provider is asked about each person. Default: 1h"),
     FieldSpec::new("description", Text("TEXT"), "Description"),
     FieldSpec::new("disabled", Switch, "Shut its people out"),
@@ -129,6 +135,7 @@ impl GovernedResource for OidcProviderKind {
         assign(&mut provider.admin_groups, &change.admin_groups);
         assign(&mut provider.parameters, &change.parameters);
         assign(&mut provider.logout, &change.logout);
+        assign(&mut provider.own_redirect_uri, &change.own_redirect_uri);
         assign(&mut provider.disabled, &change.disabled);
         assign(&mut provider.refresh, &change.refresh.as_deref().map(|text| read_period("refresh", text)).transpose()?);
         check(provider)
@@ -140,6 +147,13 @@ impl GovernedResource for OidcProviderKind {
             return Err(DirectoryError::NotHere);
         }
         Self::check_issuer_stays(context.book, old, new)
+    }
+
+    async fn before_save(registry: &Registry, old: Option<&OidcProvider>, change: &mut OidcProviderReq) {
+        if old.is_none() {
+            let is_taken = registry.directory.read(|book| book.oidc_providers().any(|other| !other.own_redirect_uri));
+            change.own_redirect_uri.get_or_insert(is_taken);
+        }
     }
 
     fn with_record(
@@ -183,6 +197,7 @@ impl GovernedResource for OidcProviderKind {
             admin_groups: provider.admin_groups,
             parameters: provider.parameters,
             logout: provider.logout,
+            own_redirect_uri: provider.own_redirect_uri,
             refresh,
             disabled: provider.disabled,
             creation_time: wire::time(provider.created),

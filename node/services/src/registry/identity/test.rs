@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 
 use ground::cost::Mutex;
 use protocol::record::governed::{Entity, LdapDirectory, SourceId};
+use protocol::seam::Clock;
 use wire::identity::{IdentityTest, IdentityTestGroup, IdentityTestReq, IdentityTestStep};
 
 use super::lookup::ask;
 use crate::auth::ldap::{GroupParents, LdapFailure, LdapGroup, LdapSession, PasswordVerdict, name_attribute};
-use crate::auth::outside::refusal_words;
+use crate::auth::outside::{DIRECTORY_LIMIT, DIRECTORY_PATIENCE, refusal_words};
 use crate::auth::{Authenticator, ClientSecret};
 use crate::directory::dn::group_base;
 use crate::directory::{DirectoryError, DirectorySnapshot, OutsidePerson, group_key};
@@ -43,6 +45,25 @@ struct TestPlan {
     mapped: BTreeSet<String>,
     login: Option<String>,
     password: Option<ClientSecret>,
+    clock: Arc<dyn Clock>,
+    /// When the test began to connect, by the monotonic clock.
+    begun: Duration,
+}
+
+/// Compares the time of a log-in with its limits. Returns whether it is fast enough, and that in words.
+fn judge_time(time: Duration) -> (bool, String) {
+    let (limit, patience) = (DIRECTORY_LIMIT.as_secs(), DIRECTORY_PATIENCE.as_secs());
+    let effect = if time >= DIRECTORY_LIMIT {
+        ": only kept passwords count. Use a nearer server, give it indexes, or switch --nested-groups off".into()
+    } else if time >= DIRECTORY_PATIENCE {
+        format!(". After {patience} s a kept password counts without the directory's answer")
+    } else {
+        String::new()
+    };
+    (
+        time < DIRECTORY_LIMIT,
+        format!("a log-in takes about {:.1} s, and may take {limit} s{effect}", time.as_secs_f32()),
+    )
 }
 
 type FoundPerson = Option<(OutsidePerson, Vec<LdapGroup>)>;
@@ -50,9 +71,17 @@ type FoundPerson = Option<(OutsidePerson, Vec<LdapGroup>)>;
 impl TestPlan {
     async fn run(self, mut session: LdapSession) -> Result<FoundPerson, LdapFailure> {
         self.connection(&session);
+        let since = |earlier| self.clock.monotonic().saturating_sub(earlier);
+        let connecting = since(self.begun);
         let found = async {
-            self.bases(&mut session).await?;
-            self.person(&mut session).await
+            let one_request = self.bases(&mut session).await?;
+            let asked = self.clock.monotonic();
+            let found = self.person(&mut session).await?;
+            // A log-in finds the person, binds as them, binds as the search account again, and reads groups at least twice.
+            let left_out = if self.login.is_none() { 5 } else { 2 * u32::from(self.password.is_none()) };
+            let (passed, outcome) = judge_time(connecting + since(asked) + one_request * left_out);
+            self.steps.add("time", passed, outcome);
+            Ok(found)
         };
         let found = found.await.unwrap_or_else(|(step, LdapFailure(why))| {
             self.steps.add(step, false, why);
@@ -76,9 +105,11 @@ impl TestPlan {
         self.steps.add("search account", true, account);
     }
 
-    async fn bases(&self, session: &mut LdapSession) -> Result<(), (&'static str, LdapFailure)> {
-        let directory = session.directory().clone();
+    /// Checks the bases and the mapped groups. Returns the time of one simple request.
+    async fn bases(&self, session: &mut LdapSession) -> Result<Duration, (&'static str, LdapFailure)> {
+        let (directory, asked) = (session.directory().clone(), self.clock.monotonic());
         session.check_base(&directory.base_dn).await.map_err(|why| ("people", why))?;
+        let one_request = self.clock.monotonic().saturating_sub(asked);
         if session.people_like("", 1).await.map_err(|why| ("people", why))?.is_empty() {
             let why = format!(
                 "nobody below {} has {} and passes the filter: check --base-dn, --scope, --filter and --name-attribute",
@@ -100,7 +131,7 @@ impl TestPlan {
                 );
             }
         }
-        Ok(())
+        Ok(one_request)
     }
 
     async fn person(&self, session: &mut LdapSession) -> Result<FoundPerson, (&'static str, LdapFailure)> {
@@ -200,7 +231,8 @@ impl Registry {
             let own = book.groups().filter(|group| group.is.outside.is_some_and(|it| it.source == source));
             mapped.extend(own.map(|group| group.is.dn.clone()));
         });
-        let plan = TestPlan { steps: steps.clone(), mapped, login, password };
+        let (clock, begun) = (Arc::clone(&self.clock), self.clock.monotonic());
+        let plan = TestPlan { steps: steps.clone(), mapped, login, password, clock, begun };
         let found = ask(auth, directory, |session| plan.run(session)).await.unwrap_or_else(|LdapFailure(why)| {
             steps.add("connect", false, why);
             None
@@ -266,5 +298,20 @@ fn tested(
             "{typed} is a local account, so no source is asked about it: to look the name up in one, name the source too"
         ))),
         None => Err(invalid(format!("there is no source or account {typed}, and no directory is enabled"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_of_a_log_in_is_compared_with_its_limits() {
+        for (millis, passes, end) in
+            [(300, true, "may take 10 s"), (4200, true, "directory's answer"), (10_000, false, "--nested-groups off")]
+        {
+            let (passed, outcome) = judge_time(Duration::from_millis(millis));
+            assert!(passed == passes && outcome.ends_with(end), "{outcome}");
+        }
     }
 }

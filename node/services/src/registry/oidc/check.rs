@@ -6,8 +6,8 @@ use protocol::record::governed::{OidcProvider, SourceId};
 use wire::identity::{IdentityTest, IdentityTestStep};
 use wire::oidc::OidcPingReq;
 
-use super::CALLBACK_PATH;
 use super::client::{ProviderClient, endpoint};
+use super::flow::callback_path;
 use super::issuer::{IssuerClient, check_issuer_url};
 use super::person::groups_claim;
 use super::refresh::period;
@@ -102,17 +102,30 @@ impl Registry {
         let client = test.note("secret", client.map(|client| (client, kind.to_owned())))?;
         test.note("client", client.try_secret().await.map(|text| ((), text)))?;
         let discovery = &client.described.discovery;
+        let path = callback_path(provider);
         let browser = endpoint(&discovery.authorization_endpoint, "log-ins of people").map(|_| {
             let device = if discovery.device_authorization_endpoint.is_some() { "offers" } else { "does not offer" };
             let text = format!(
-                "the scopes are {:?}, and groups are read from the claim {:?}. Register {CALLBACK_PATH} of each site as a \
+                "the scopes are {:?}, and groups are read from the claim {:?}. Register {path} of each site as a \
                  redirect URI. The provider {device} the device flow for `portolan login`",
                 client.scopes(),
                 groups_claim(provider)
             );
             ((), text)
         });
-        test.note("log-in", browser)
+        test.note("log-in", browser)?;
+        let shares = |other: &&OidcProvider| other.id != provider.id && !other.disabled && callback_path(other) == path;
+        let other = self.directory.read(|book| book.oidc_providers().find(shares).map(|other| other.name.clone()));
+        if let Some(other) = other.filter(|_| discovery.authorization_response_iss_parameter_supported != Some(true)) {
+            let why = format!(
+                "{other} has the same redirect URI, and this provider does not name itself in its answers, so {other} could \
+                 obtain the codes of its people. Register {path}/{0} at this provider, then run `portolan identity \
+                 provider edit {0} --own-redirect-uri true`",
+                provider.name
+            );
+            test.note::<()>("redirect URI", Err(why));
+        }
+        Some(())
     }
 
     async fn test_person(&self, provider: &OidcProvider, name: &str, test: &mut ProviderTest) -> Option<()> {

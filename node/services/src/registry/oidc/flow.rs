@@ -42,6 +42,8 @@ impl BrowserLogin {
 #[derive(Clone, Copy)]
 #[expect(missing_debug_implementations, reason = "the code is a secret")]
 pub struct ProviderAnswer<'a> {
+    /// The path at which it arrived.
+    pub path: &'a str,
     /// `state`.
     pub state: &'a str,
     /// `code`.
@@ -63,6 +65,11 @@ pub struct ProviderLogin {
 
 fn unexpected() -> OidcError {
     OidcError::Unavailable("an authority gave an answer that does not fit the question: check its version".into())
+}
+
+/// The path of a provider's redirect URI.
+pub(super) fn callback_path(provider: &OidcProvider) -> String {
+    if provider.own_redirect_uri { format!("{CALLBACK_PATH}/{}", provider.name) } else { CALLBACK_PATH.to_owned() }
 }
 
 fn open_providers(book: &DirectorySnapshot) -> impl Iterator<Item = &OidcProvider> {
@@ -91,6 +98,11 @@ impl Registry {
         }
     }
 
+    fn callback_path_of(&self, provider: u32) -> Result<String, OidcError> {
+        let path = self.directory.read(|book| book.oidc_provider(provider).map(callback_path));
+        path.ok_or_else(|| OidcError::Absent(provider.to_string()))
+    }
+
     /// Begins the log-in of a browser that knows this site as `base`. Returns the URL to send it to.
     ///
     /// # Errors
@@ -104,7 +116,8 @@ impl Registry {
         let (provider, mut random) = (self.provider_called(provider)?, [0; 32]);
         self.entropy.fill(&mut random);
         let seed = URL_SAFE_NO_PAD.encode(random);
-        let step = LoginStep::Begin { seed: seed.as_str().into(), redirect_uri: format!("{base}{CALLBACK_PATH}") };
+        let redirect_uri = format!("{base}{}", self.callback_path_of(provider)?);
+        let step = LoginStep::Begin { seed: seed.as_str().into(), redirect_uri };
         let StepOutcome::Redirect(url) = self.login_step(provider, &step, party).await? else {
             return Err(unexpected());
         };
@@ -125,9 +138,13 @@ impl Registry {
         if !bool::from(login.state().as_bytes().ct_eq(answer.state.as_bytes())) {
             return Err(OidcError::Refused("this log-in began in another browser: log in again".into()));
         }
+        // Otherwise one provider could be sent the code of another (RFC 9700, 4.4.2).
+        if answer.path != self.callback_path_of(login.provider)? {
+            return Err(OidcError::Refused("the answer does not come from the provider where the log-in began".into()));
+        }
         let step = LoginStep::Finish {
             seed: login.seed.reveal().into(),
-            redirect_uri: format!("{base}{CALLBACK_PATH}"),
+            redirect_uri: format!("{base}{}", answer.path),
             code: answer.code.into(),
             issuer: answer.issuer.map(str::to_owned),
             needs_key: !self.site().administers() || self.site().deletes_only_its_own(),

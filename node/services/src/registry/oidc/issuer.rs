@@ -91,7 +91,7 @@ pub(in crate::registry) fn check_certificates(pem: &str) -> Result<(), Directory
 /// What an issuer says about itself. Issuers of workloads have no endpoints for people.
 #[derive(Clone, Debug, Deserialize)]
 pub(in crate::registry) struct Discovery {
-    pub(super) issuer: String,
+    pub(in crate::registry) issuer: String,
     pub(super) jwks_uri: String,
     pub(super) authorization_endpoint: Option<String>,
     pub(super) token_endpoint: Option<String>,
@@ -184,7 +184,7 @@ impl IssuerClient {
         }
         let request = request.body(Bytes::from(form.unwrap_or_default()));
         let request = request.map_err(|error| IssuerError(format!("no request can be made of it: {error}")))?;
-        let exchange = async { Box::pin(self.client(registry, &origin).await?.exchange(request, MAX_ANSWER)).await };
+        let exchange = async { Box::pin(self.client(registry, &origin)?.exchange(request, MAX_ANSWER)).await };
         let answer = tokio::select! {
             answer = Box::pin(exchange) => answer?,
             () = registry.clock.sleep(PATIENCE) => {
@@ -194,13 +194,13 @@ impl IssuerClient {
         Ok((answer.status(), serde_json::from_slice(answer.body()).unwrap_or_default()))
     }
 
-    async fn client(&self, registry: &Registry, origin: &RemoteOrigin) -> Result<UpstreamClient, UpstreamError> {
+    fn client(&self, registry: &Registry, origin: &RemoteOrigin) -> Result<UpstreamClient, UpstreamError> {
         let clients = || self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         let known = clients().get(origin).cloned();
         if let Some(client) = known {
             return Ok(client);
         }
-        let client = registry.mirror.service_client_trusting(origin.clone(), self.trust.clone()).await?;
+        let client = registry.mirror.service_client(origin.clone(), self.trust.clone())?;
         clients().insert(origin.clone(), client.clone());
         Ok(client)
     }

@@ -59,7 +59,9 @@ fn read_person(provider: &OidcProvider, claims: &JwtClaims) -> Result<DescribedP
     };
     let subject = claims.text("sub").ok_or_else(|| missing("id (sub)"))?;
     let login = user_name(provider, claims).ok_or_else(|| missing("usable user name"))?;
-    let mut groups = claims.values(groups_claim(provider));
+    // Zitadel sends roles as the keys of an object.
+    let keys = claims.get(groups_claim(provider)).and_then(Value::as_object).map(|it| it.keys().cloned().collect());
+    let mut groups: Vec<String> = keys.unwrap_or_else(|| claims.values(groups_claim(provider)));
     let administrator = groups.iter().any(|group| provider.admin_groups.contains(group));
     if let Some(filter) = group_filter(provider).map_err(OidcError::Refused)? {
         groups.retain(|group| filter.matches(group));
@@ -125,6 +127,14 @@ mod tests {
         let claims = json!({ "sub": "1", "name": "Ada", "realm_access": { "roles": ["reg-dev", "no-reg-x", "root"] } });
         let person = read(&provider, claims).unwrap().person;
         assert_eq!((person.groups, person.administrator), (vec!["reg-dev".to_owned()], true));
+    }
+
+    #[test]
+    fn groups_may_be_a_text_a_list_or_the_keys_of_an_object() {
+        for groups in [json!("dev"), json!(["dev"]), json!({ "dev": { "4711": "example.zitadel.cloud" } })] {
+            let claims = json!({ "sub": "1", "name": "Ada", "groups": groups });
+            assert_eq!(read(&OidcProvider::default(), claims).unwrap().person.groups, ["dev"]);
+        }
     }
 
     #[test]

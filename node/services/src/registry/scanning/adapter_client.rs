@@ -17,7 +17,7 @@ use serde_json::Value;
 use wire::content::Scanner;
 use wire::scanners::{ScannerAdapterMetadata, ScannerCapability};
 
-use crate::proxy::{RemoteOrigin, UpstreamClient, UpstreamError, UpstreamViolation};
+use crate::proxy::{RemoteOrigin, Trust, UpstreamClient, UpstreamError, UpstreamViolation};
 use crate::registry::mirror::Mirror;
 
 const METADATA: &str = "application/vnd.scanner.adapter.metadata+json; version=1.0";
@@ -154,7 +154,7 @@ pub(super) struct AdapterClient {
 }
 
 impl AdapterClient {
-    pub(super) async fn open(
+    pub(super) fn open(
         mirror: &Mirror,
         scanner: &ScannerAdapter,
         secret: Option<Vec<u8>>,
@@ -176,7 +176,8 @@ impl AdapterClient {
             let password = secret.split_once(':').map(|(_, password)| password.to_owned());
             secrets.extend([encoded, secret].into_iter().chain(password.filter(|password| !password.is_empty())));
         }
-        let http = mirror.service_client(origin, scanner.skip_certificate_check).await?;
+        let http =
+            mirror.service_client(origin, Trust { insecure: scanner.skip_certificate_check, ..Trust::default() })?;
         Ok(Self { http, prefix, login, secrets })
     }
 

@@ -65,8 +65,9 @@ impl BuiltInState {
 }
 
 impl ScanSetup {
-    pub(super) const fn bounds(&self) -> ProcessBounds {
-        ProcessBounds { time: self.config.timeout.0, memory: self.config.memory.0, disk: self.config.disk.0 }
+    pub(super) fn bounds(&self) -> ProcessBounds {
+        let memory = self.config.memory_bound(ground::world::memory_limit());
+        ProcessBounds { time: self.config.timeout.0, memory, disk: self.config.disk.0 }
     }
 }
 
@@ -158,7 +159,13 @@ impl Registry {
         let (_, manifest) = found.ok_or_else(|| failure("this site knows no such artifact"))?;
         let layer = manifest.layers().iter().find(|layer| layer.media_type.as_str() == kind.media_type());
         let layer = layer.ok_or_else(|| failure(format!("it has no layer of the type {}", kind.media_type())))?;
-        if self.scanning.built_in.held(kind).is_some_and(|held| held.source == layer.digest) {
+        // The Java index is published daily, and is too large to download that often.
+        let can_wait = |held: &TrivyDatabase| {
+            kind == DatabaseKind::JavaIndex
+                && !held.is_due(self.now())
+                && !matches!(self.store.open(&layer.digest), Ok(Some(_)))
+        };
+        if self.scanning.built_in.held(kind).is_some_and(|held| held.source == layer.digest || can_wait(&held)) {
             return Ok(None);
         }
         let source = (layer.digest, self.blob_for_scan(repository, layer).await?.file);
@@ -181,9 +188,6 @@ impl Registry {
         (stored, manifest): &(StoredManifest, Manifest),
     ) -> Result<ImageLayout, ScanFailure> {
         let setup = self.scan_setup()?;
-        if manifest.required_blobs().count() < manifest.blobs().count() {
-            return Err(failure("the image has layers that registries do not distribute"));
-        }
         let blobs: std::collections::BTreeMap<_, _> = manifest.blobs().map(|blob| (blob.digest, blob)).collect();
         let bytes = blobs.values().fold(0_u64, |sum, blob| sum.saturating_add(blob.size));
         if bytes > setup.config.disk.0 {

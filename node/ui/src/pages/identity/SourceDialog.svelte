@@ -1,7 +1,7 @@
 <!-- Adds a directory, a provider or a workload trust, or changes one. A secret is kept at the site that the address names. -->
 <script lang="ts">
   import { untrack } from 'svelte';
-  import { api, body } from '@/api/client';
+  import { allPages, api, body } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
   import { address } from '@/frame/router.svelte';
@@ -63,6 +63,11 @@
   // The node sends browsers back to its public URL, which need not be the one in the address bar.
   const system = resource(() => body(api.GET('/systeminfo')), { immutable: true });
   const origin = $derived(system.data?.external_url ?? location.origin);
+  // A new provider gets a redirect URI of its own if another has the plain one.
+  const providers = resource(async () =>
+    kind === 'oidc' && !old ? allPages((query) => api.GET('/identity/providers', { params: { query } })) : [],
+  );
+  const hasOwnUri = $derived(old ? !!stored.own_redirect_uri : !!providers.data?.some((it) => !it.own_redirect_uri));
 
   /** Set once the source exists, in case its secret is refused and the form is sent again. */
   let id = old?.id;
@@ -108,7 +113,7 @@
 <FormDialog title={old ? t.edit(old.name) : words.create} submit={common.save} action={save} {onclose}>
   {@render fields(spec.main)}
   {#if kind === 'oidc'}
-    <Command label={t.oidc.callback} text="{origin}/c/oidc/callback" />
+    <Command label={t.oidc.callback} text="{origin}/c/oidc/callback{hasOwnUri ? `/${form.name}` : ''}" />
     {#if form.logout}<Command label={t.oidc.afterLogout} text="{origin}/ui/" />{/if}
   {/if}
   <details>
