@@ -119,6 +119,8 @@ impl Node {
         self.until_stopped("audit by syslog", async move { syslog.forward_audit().await });
         let authenticator = app.authenticator();
         self.until_stopped("directories", async move { authenticator.follow_directories().await });
+        let authenticator = app.authenticator();
+        self.until_stopped("checks of kept passwords", async move { authenticator.run_late_checks().await });
         let scanning = registry.clone();
         self.until_stopped("scans", async move { scanning.follow_scans().await });
         let (asking, unknown, clock) =

@@ -59,6 +59,8 @@ fn a_distant_directory_is_waited_for_unless_the_password_is_the_kept_one() {
     until("the directory at the shop", || !run(&shop, "identity list")[0].is_null());
     assert_eq!(logs_in(&shop, "ada", ADA), "ada");
     ldap.modify(&person("ada"), "replace", "userPassword", "second-password");
+    // The kept password counts before the directory answers, and its answer then ends it.
+    until("the end of the old password", || account(&hq, "ada", ADA).is_none());
     assert_eq!(logs_in(&hq, "ada", "second-password"), "ada");
     let test = run(&hq, "identity test corp");
     assert!(test.to_string().contains("a kept password counts without"), "{test}");

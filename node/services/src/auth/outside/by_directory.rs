@@ -19,7 +19,7 @@ use crate::directory::{DirectoryLogin, OutsidePerson, UserEntry};
 /// After a log-in has waited in vain, kept passwords count at once for so long.
 const QUIET: Duration = Duration::from_secs(10);
 /// How long a log-in waits for an authority when no kept password could count instead.
-const FIRST_PATIENCE: Duration = DIRECTORY_LIMIT.saturating_add(Duration::from_secs(4));
+pub(super) const FIRST_PATIENCE: Duration = DIRECTORY_LIMIT.saturating_add(Duration::from_secs(4));
 /// For so long after a log-in without an answer, refusals mention that a directory is away.
 const AWAY: Duration = Duration::from_secs(60);
 
@@ -69,7 +69,16 @@ impl Authenticator {
             None => self.is_kept_password(None, password, party).await,
         };
         let begun = self.parts.clock.monotonic();
-        let by_verifier = || login.user.clone().map(|user| (user, Credential::KeptPassword));
+        let directory = login.directory;
+        let evidence =
+            || Evidence::Password { directory, login: login.login.clone(), password: password.reveal().into() };
+        let by_verifier = || {
+            let user = login.user.clone()?;
+            if let Some(reach) = &self.outside {
+                reach.late_checks.add((user.name.clone(), evidence(), party));
+            }
+            Some((user, Credential::KeptPassword))
+        };
         let nearby = Box::pin(self.ask_own_directory(login, password, party)).await;
         let by_nearby = match &nearby {
             Some((source, DirectoryAnswer::Accepted(person))) => self.welcome_account(*source, &person.subject),
@@ -89,11 +98,9 @@ impl Authenticator {
                 return Ok(by_verifier());
             }
         }
-        let (directory, name) = (login.directory, login.login.clone());
-        let evidence = Evidence::Password { directory, login: name, password: password.reveal().into() };
         let patience = if nearby.is_some() || is_kept == Some(true) { DIRECTORY_PATIENCE } else { FIRST_PATIENCE };
         let outcome = self
-            .present(&evidence, party, patience.saturating_sub(self.parts.clock.monotonic().saturating_sub(begun)))
+            .present(&evidence(), party, patience.saturating_sub(self.parts.clock.monotonic().saturating_sub(begun)))
             .await;
         // Invented names that wait in vain must not make kept passwords count.
         if !matches!(&outcome, Err(LoginFailure::Unavailable(why)) if why == CROWDED) {

@@ -7,6 +7,7 @@
 mod asking;
 mod by_directory;
 mod contact;
+mod late_checks;
 mod refresh;
 
 use std::net::IpAddr;
@@ -88,13 +89,15 @@ pub(super) struct OutsideReach {
     site: Arc<Site>,
     network: Arc<dyn Network>,
     contacts: contact::Contacts,
+    late_checks: late_checks::LateChecks,
 }
 
 impl Authenticator {
     /// Lets people of identity sources log in. Without this, only their kept passwords count.
     #[must_use]
     pub fn reaching(mut self, site: Arc<Site>, network: Arc<dyn Network>) -> Self {
-        self.outside = Some(Arc::new(OutsideReach { site, network, contacts: contact::Contacts::default() }));
+        let (contacts, late_checks) = Default::default();
+        self.outside = Some(Arc::new(OutsideReach { site, network, contacts, late_checks }));
         self
     }
 
