@@ -44,6 +44,15 @@ impl LoggedFacts {
     }
 }
 
+/// The parts of an image that its SBOM leaves out.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Omissions {
+    /// The number of Java archives that were skipped for lack of an index.
+    pub(crate) archives: usize,
+    /// The image has an `os-release` file, and Trivy found no distribution, as with Arch Linux and `OpenWrt`.
+    pub(crate) has_unknown_distribution: bool,
+}
+
 /// `Metadata.OS` of Trivy's report.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -67,14 +76,15 @@ impl Distribution {
     }
 
     /// `findings` counts those in its packages, and is `None` if the report has no result for them.
-    fn gap(&self, findings: Option<usize>, logged: &LoggedFacts) -> Option<ScanGap> {
+    fn gap(&self, findings: Option<usize>, logged: &LoggedFacts, omitted: Omissions) -> Option<ScanGap> {
         let name = format!("{} {}", self.family, self.release.trim_end_matches("-ESM"));
         let name = name[..name.floor_char_boundary(MAX_NAME)].trim_end().replace(char::is_control, " ");
         // Debian testing and unstable call themselves `NAME/sid`.
         let is_unreleased = self.family == "debian" && !self.release.starts_with(|c: char| c.is_ascii_digit());
         let (reason, is_total) = match self.family.as_str() {
-            "" | WITHOUT_PACKAGES => return None,
-            "none" => ("its distribution is unknown, so its packages were not matched".to_owned(), true),
+            "" if !omitted.has_unknown_distribution => return None,
+            WITHOUT_PACKAGES => return None,
+            "" | "none" => ("its distribution is unknown, so its packages were not matched".to_owned(), true),
             family if findings.is_none() || is_unreleased || NEVER_MATCHED.contains(&family) => {
                 (format!("Trivy has no advisories for {name}, so its packages were not matched"), true)
             }
@@ -90,12 +100,13 @@ impl Distribution {
     }
 }
 
-/// The gaps of a scan, a total one first. `archives` counts the Java archives that were skipped for lack of an index.
+/// The gaps of a scan, a total one first.
 pub(crate) fn gaps(
     (system, findings): (&Distribution, Option<usize>),
     logged: &LoggedFacts,
-    archives: usize,
+    omitted: Omissions,
 ) -> Vec<ScanGap> {
+    let archives = omitted.archives;
     let skipped =
         if archives == 1 { "1 Java archive was".to_owned() } else { format!("{archives} Java archives were") };
     let others = [
@@ -103,5 +114,5 @@ pub(crate) fn gaps(
         logged.has_conda.then(|| "Trivy has no advisories for conda packages".to_owned()),
     ];
     let others = others.into_iter().flatten().map(|reason| ScanGap { reason, is_total: false });
-    system.gap(findings, logged).into_iter().chain(others).collect()
+    system.gap(findings, logged, omitted).into_iter().chain(others).collect()
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Read};
-use std::path::PathBuf;
+use std::io::{self, BufRead as _, Read};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use protocol::seam::File;
@@ -42,6 +42,23 @@ fn names_each_layer(config: impl Read, layers: &[(Digest, u64)]) -> bool {
         *first.entry(id.clone()).or_insert(*digest) == *digest || *size <= EMPTY_LAYER
     };
     ids.len() == layers.len() && ids.iter().zip(layers).all(is_read)
+}
+
+/// Searches the first `most` bytes of a plain or gzipped layer for the file that names a distribution.
+fn has_os_release(layer: fs::File, most: u64) -> io::Result<bool> {
+    let mut layer = io::BufReader::new(layer);
+    let is_gzip = layer.fill_buf()?.starts_with(b"\x1f\x8b");
+    let unpacked: Box<dyn Read> =
+        if is_gzip { Box::new(flate2::bufread::MultiGzDecoder::new(layer)) } else { Box::new(layer) };
+    // Raw entries, so that a long name is not read into memory.
+    for entry in tar::Archive::new(unpacked.take(most)).entries()?.raw(true) {
+        let name = entry?.header().path()?.into_owned();
+        let name = name.strip_prefix("/").or_else(|_| name.strip_prefix(".")).unwrap_or(&name);
+        if ["etc/os-release", "usr/lib/os-release"].map(Path::new).contains(&name) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Reads a stored blob from an offset on.
@@ -87,6 +104,14 @@ impl ImageLayout {
 
     fn blob_path(&self, digest: &Digest) -> PathBuf {
         self.0.path.join(LAYOUT).join("blobs").join(digest.algorithm().as_str()).join(digest.hex())
+    }
+
+    /// Returns true if a layer has an `os-release` file within its first `most` bytes. This blocks.
+    pub(crate) fn has_os_release(&self, most: u64) -> bool {
+        let folders = fs::read_dir(self.0.path.join(LAYOUT).join("blobs")).into_iter().flatten().flatten();
+        let mut blobs = folders.flat_map(|folder| fs::read_dir(folder.path()).into_iter().flatten().flatten());
+        // The manifest and the configuration are no archives.
+        blobs.any(|blob| fs::File::open(blob.path()).and_then(|file| has_os_release(file, most)).unwrap_or(false))
     }
 
     /// Checks that Trivy will read all layers. The configuration has been added.

@@ -1,7 +1,7 @@
 //! Additions to Trivy's SBOM, so that `trivy sbom` finds later what `trivy image` would. No state.
 //!
-//! CycloneDX does not say which packages are from third parties, which release's advisories apply, or which Java archives
-//! were skipped. So the SBOM gets properties that say it, and they are applied before each match.
+//! CycloneDX does not say which packages are from third parties, which release's advisories apply, or what Trivy
+//! skipped. So the SBOM gets properties that say it, and they are applied before each match.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::ReportError;
-use crate::gaps::{Distribution, LoggedFacts};
+use crate::gaps::{Distribution, LoggedFacts, Omissions};
 
 /// The media type of the SBOM.
 pub const CYCLONEDX_MEDIA_TYPE: &str = "application/vnd.cyclonedx+json";
@@ -21,6 +21,7 @@ const CLASS: &str = "portolan:repository-class";
 const THIRD_PARTY: &str = "third-party";
 const RELEASE: &str = "portolan:advisory-release";
 const SKIPPED: &str = "portolan:skipped-java-archives";
+const UNKNOWN_DISTRIBUTION: &str = "portolan:unknown-distribution";
 
 /// Facts about an image that its CycloneDX form lacks.
 #[derive(Debug, Default)]
@@ -67,14 +68,17 @@ pub(crate) fn take_extras(
 }
 
 /// Names the image in the SBOM and adds the extras. `archives` are the Java archives that no index was asked about.
-/// Returns the SBOM, and the number of those archives in which no package was recognised.
+/// `has_os_release` is called only if Trivy found no distribution.
 pub(crate) fn complete(
     sbom: &[u8],
     image: &str,
     extras: &ImageExtras,
     mut archives: BTreeSet<String>,
-) -> Result<(Vec<u8>, usize), ReportError> {
+    has_os_release: impl FnOnce() -> bool,
+) -> Result<(Vec<u8>, Omissions), ReportError> {
     let mut sbom: Value = serde_json::from_slice(sbom)?;
+    let has_distribution = items(sbom.get_mut("components")).any(|component| component["type"] == "operating-system");
+    let has_unknown_distribution = !has_distribution && has_os_release();
     for component in items(sbom.get_mut("components")) {
         if let Some(file) = property(component, "aquasecurity:trivy:FilePath").and_then(|it| it.rsplit('/').next()) {
             archives.remove(file);
@@ -97,16 +101,23 @@ pub(crate) fn complete(
     if !archives.is_empty() {
         add_property(root, SKIPPED, &archives.len().to_string());
     }
-    Ok((serde_json::to_vec(&sbom)?, archives.len()))
+    if has_unknown_distribution {
+        add_property(root, UNKNOWN_DISTRIBUTION, "true");
+    }
+    Ok((serde_json::to_vec(&sbom)?, Omissions { archives: archives.len(), has_unknown_distribution }))
 }
 
-/// Applies the added properties. Returns the SBOM to match, and the number of skipped Java archives.
-pub(crate) fn for_matching(sbom: Vec<u8>) -> Result<(Vec<u8>, usize), ReportError> {
+/// Applies the added properties. Returns the SBOM to match, and its omissions.
+pub(crate) fn for_matching(sbom: Vec<u8>) -> Result<(Vec<u8>, Omissions), ReportError> {
     if !std::str::from_utf8(&sbom).is_ok_and(|text| text.contains(OWN)) {
-        return Ok((sbom, 0));
+        return Ok((sbom, Omissions::default()));
     }
     let mut sbom: Value = serde_json::from_slice(&sbom)?;
-    let skipped = property(&sbom["metadata"]["component"], SKIPPED).and_then(|count| count.parse().ok());
+    let root = &sbom["metadata"]["component"];
+    let omitted = Omissions {
+        archives: property(root, SKIPPED).and_then(|count| count.parse().ok()).unwrap_or(0),
+        has_unknown_distribution: property(root, UNKNOWN_DISTRIBUTION).is_some(),
+    };
     if let Some(components) = sbom.get_mut("components").and_then(Value::as_array_mut) {
         components.retain(|component| property(component, CLASS) != Some(THIRD_PARTY));
         for component in components {
@@ -115,7 +126,7 @@ pub(crate) fn for_matching(sbom: Vec<u8>) -> Result<(Vec<u8>, usize), ReportErro
             }
         }
     }
-    Ok((serde_json::to_vec(&sbom)?, skipped.unwrap_or(0)))
+    Ok((serde_json::to_vec(&sbom)?, omitted))
 }
 
 /// A digest of the package URLs and the added properties in an SBOM, CycloneDX or SPDX. Two SBOMs of one image differ in

@@ -178,13 +178,15 @@ impl Trivy {
             matched = Some((self.produce(&find, &layout.0, run).await?, database.made));
         }
         let version = self.version.clone();
+        let most = run.bounds.disk;
         let complete = move || {
+            let has_os_release = || layout.has_os_release(most);
             let Some(((report, logged), made)) = matched else {
-                return Ok((sbom::complete(&sbom, &image, &ImageExtras::default(), archives)?.0, None));
+                return Ok((sbom::complete(&sbom, &image, &ImageExtras::default(), archives, has_os_release)?.0, None));
             };
             let (extras, original) = sbom::take_extras(&report, &image, &logged)?;
-            let (sbom, skipped) = sbom::complete(&sbom, &image, &extras, archives)?;
-            let report = ScanReport::from_trivy(&original, (&version, made), &logged, skipped)?;
+            let (sbom, omitted) = sbom::complete(&sbom, &image, &extras, archives, has_os_release)?;
+            let report = ScanReport::from_trivy(&original, (&version, made), &logged, omitted)?;
             Ok((sbom, Some(TrivyResult { report, original })))
         };
         self.folder.blocking(complete).await
@@ -203,17 +205,17 @@ impl Trivy {
         let work = self.folder.work().await?;
         let (path, advisories) = (work.path.clone(), database.path.clone());
         let prepare = move || {
-            let (sbom, skipped) = sbom::for_matching(sbom)?;
+            let (sbom, omitted) = sbom::for_matching(sbom)?;
             fs::write(path.join("sbom.json"), sbom)?;
             offer(&path, DatabaseKind::Vulnerabilities, &advisories)?;
-            Ok(skipped)
+            Ok(omitted)
         };
-        let skipped = self.folder.blocking(prepare).await?;
+        let omitted = self.folder.blocking(prepare).await?;
         let command = ["sbom", "sbom.json", "--scanners", "vuln", "--format", "json", "--list-all-pkgs=false"];
         let (original, logged) = self.produce(&command, &work, run).await?;
         let (version, made) = (self.version.clone(), database.made);
         let read = move || {
-            let report = ScanReport::from_trivy(&original, (&version, made), &logged, skipped)?;
+            let report = ScanReport::from_trivy(&original, (&version, made), &logged, omitted)?;
             Ok(TrivyResult { report, original })
         };
         self.folder.blocking(read).await

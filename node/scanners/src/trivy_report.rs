@@ -7,7 +7,7 @@ use protocol::record::governed::Severity;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::gaps::{Distribution, LoggedFacts, gaps};
+use crate::gaps::{Distribution, LoggedFacts, Omissions, gaps};
 use crate::report::{Cvss, ReportError, ReportedFinding, ScanReport, ScannerName, read_time, write_time};
 
 /// The only version of the report that Trivy has written since 2021.
@@ -106,14 +106,14 @@ impl Report {
         self,
         (version, database): (&str, Timestamp),
         logged: &LoggedFacts,
-        archives: usize,
+        omitted: Omissions,
     ) -> Result<ScanReport, ReportError> {
         if self.schema_version != SCHEMA {
             return Err(ReportError(format!("it has schema version {}, not {SCHEMA}", self.schema_version)));
         }
         let of_system = self.results.iter().flatten().find(|target| target.class.as_deref() == Some("os-pkgs"));
         let found = of_system.map(|target| target.vulnerabilities.as_ref().map_or(0, Vec::len));
-        let gaps = gaps((&self.metadata.system, found), logged, archives);
+        let gaps = gaps((&self.metadata.system, found), logged, omitted);
         let items = self.results.into_iter().flatten().flat_map(|target| target.vulnerabilities).flatten();
         Ok(ScanReport {
             scanner: ScannerName::trivy(version),
@@ -134,15 +134,14 @@ impl ScannerName {
 }
 
 impl ScanReport {
-    /// Reads what `trivy --format json` wrote in this version and with the database of this time. `archives` counts the
-    /// Java archives that it skipped.
+    /// Reads what `trivy --format json` wrote in this version and with the database of this time.
     pub(crate) fn from_trivy(
         bytes: &[u8],
         made_with: (&str, Timestamp),
         logged: &LoggedFacts,
-        archives: usize,
+        omitted: Omissions,
     ) -> Result<Self, ReportError> {
-        serde_json::from_slice::<Report>(bytes)?.into_neutral(made_with, logged, archives)
+        serde_json::from_slice::<Report>(bytes)?.into_neutral(made_with, logged, omitted)
     }
 
     /// The findings in the form of Trivy's report.
@@ -173,7 +172,7 @@ pub fn attested_findings(predicate: &Value) -> Option<ScanReport> {
     let time = |value: &Value| read_time(value.as_str().unwrap_or_default());
     let report = Report::deserialize(scanner.get("result")?).ok()?;
     let made_with = (scanner["version"].as_str().unwrap_or_default(), time(&scanner["db"]["version"]));
-    let report = report.into_neutral(made_with, &LoggedFacts::default(), 0).ok()?;
+    let report = report.into_neutral(made_with, &LoggedFacts::default(), Omissions::default()).ok()?;
     let finished = time(&predicate["metadata"]["scanFinishedOn"]);
     Some(ScanReport { generated: if finished.0 > 0 { finished } else { report.generated }, ..report })
 }
@@ -209,7 +208,8 @@ mod tests {
         }] }] });
         let own = own.to_string();
         let made_with = ("0.70.0", Timestamp(86_400_000));
-        let report = ScanReport::from_trivy(own.as_bytes(), made_with, &LoggedFacts::default(), 0).unwrap();
+        let report =
+            ScanReport::from_trivy(own.as_bytes(), made_with, &LoggedFacts::default(), Omissions::default()).unwrap();
         assert_eq!((report.severity(), report.findings[0].cvss.score_v3), (Some(Severity::Critical), Some(9.8)));
         for inside in [Some(own.as_bytes()), None] {
             assert_eq!(attested_findings(&vuln_predicate("a/b", &report, inside)).unwrap(), report);

@@ -41,8 +41,12 @@ impl VexDismissal {
     /// Returns true if it holds for an installed package.
     #[must_use]
     pub fn covers(&self, name: &str, version: &str) -> bool {
-        let is_it =
-            |it: &VexPackage| it.name == name && (it.version.is_empty() || it.version == without_epoch(version));
+        // Package URLs have lower case, and for PyPI `-` in place of `_`. Findings keep the package's own spelling.
+        let fold = |byte: u8| if byte == b'_' { b'-' } else { byte.to_ascii_lowercase() };
+        let is_it = |it: &VexPackage| {
+            it.name.bytes().map(fold).eq(name.bytes().map(fold))
+                && (it.version.is_empty() || it.version == without_epoch(version))
+        };
         self.packages.is_empty() || self.packages.iter().any(is_it)
     }
 }

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { expect, open, settled, test } from './kit';
 import { violations } from './kit/axe';
-import { pushImage, pushManifest } from './kit/images';
+import { pushImage, pushIndex, pushManifest } from './kit/images';
 import { DATABASE, makeSigner, pushDatabase, pushScannable, scanned, WITH_TRIVY } from './kit/security';
 import { PASSWORD, type Site } from './kit/site';
 
@@ -225,6 +225,14 @@ test('an administrator sets up scanning, finds a vulnerability, and denies its i
   await expect(row(page, 'Not fully judged')).not.toContainText('No findings');
   await page.goto(`${office.url}/ui/security`);
   await expect(main).toContainText(/images? could not be fully judged/);
+
+  // The page of one platform does not speak for the others.
+  const platforms = ['amd64', 'arm64'].map((architecture) =>
+    pushImage(office, `shop/both:${architecture}`, { architecture }),
+  );
+  await pushIndex(office, 'shop/both:1', await Promise.all(platforms));
+  await page.goto(`${office.url}/ui/images/shop/both@1?tab=findings`);
+  await expect(main).toContainText('In this index, linux/arm64 has not been scanned.');
 
   // Another scanner, which takes a key.
   const { port } = nodes.machine('adapter');

@@ -125,6 +125,9 @@ pub struct ProjectMetadata {
     /// Portolan only: images that are never evicted from the cache.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy_cache_pins: Option<String>,
+    /// Portolan only: `true` if the mirror path of a runtime names this project, as with containerd's `override_path`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_cache_in_path: Option<String>,
     /// Portolan only: the size limit of the cache.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy_cache_bytes: Option<String>,

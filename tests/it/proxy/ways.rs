@@ -45,11 +45,14 @@ fn a_mirror_path_may_name_the_project() {
         ["library/app", "pause", "hub/pause"].map(|name| push::image(&upstream.web(), name, "v1", name).manifest);
     let (edge, ns) = (Edge::of(&upstream, &[]), upstream.url().replace("http://", ""));
     let get = |name: &str| edge.web().get(&format!("/v2/{name}/manifests/v1?ns={ns}"));
+    assert_eq!(get("hub/pause").expect(200).body, owned, "the upstream has an owner who is called like the project");
+    edge.cli(&["project", "set", "hub", "proxy_cache_in_path=true"]);
     for (name, manifest) in [("hub/library/app", &nested), ("hub/pause", &bare), ("hub/hub/pause", &owned)] {
         assert_eq!(&get(name).expect(200).body, manifest, "{name}");
     }
     edge.cli(&["project", "edit", "hub", "--public", "false"]);
-    get("hub/library/app").expect(404);
+    get("hub/library/app").expect(401);
+    get("library/app").expect(404);
     edge.node.admin().get(&format!("/v2/hub/library/app/manifests/v1?ns={ns}")).expect(200);
 }
 

@@ -27,7 +27,7 @@ const LODASH: (&str, &str) = ("app/node_modules/lodash/package.json", r#"{"name"
 const EMPTY_JAR: (&str, &str) = ("app.jar", "PK\x05\x06\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0");
 
 /// Tag, files, the number of findings, and words of the gap. Empty words: it has none. `None`: that depends on the date.
-const IMAGES: [(&str, Files<'_>, usize, Option<&str>); 11] = [
+const IMAGES: [(&str, Files<'_>, usize, Option<&str>); 13] = [
     ("edge", &[OPENSSL, EDGE, ("etc/alpine-release", "3.99.0_alpha1")], 1, Some("")),
     ("no-release-file", &[OPENSSL, EDGE], 1, Some("")),
     ("extended-support", &[BASH, UBUNTU, ESM], 1, None),
@@ -37,6 +37,8 @@ const IMAGES: [(&str, Files<'_>, usize, Option<&str>); 11] = [
     ("testing", &[BASH, ("etc/debian_version", "forky/sid")], 0, Some("no advisories for debian forky/sid")),
     ("fedora", &[("etc/os-release", "ID=fedora\nVERSION_ID=42\n")], 0, Some("no advisories for fedora 42")),
     ("unknown", &[BASH, LODASH], 1, Some("its distribution is unknown")),
+    ("arch", &[("./usr/lib/os-release", "ID=arch\n")], 0, Some("its distribution is unknown")),
+    ("scratch", &[LODASH], 1, Some("")),
     ("stripped", &[("etc/alpine-release", "edge")], 0, Some("has no list of packages")),
     ("archive", &[LODASH, EMPTY_JAR], 1, Some("1 Java archive was skipped")),
 ];

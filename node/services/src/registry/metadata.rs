@@ -28,6 +28,8 @@ pub const RETENTION_WITHOUT_SITES: &str = "retention_without_sites";
 pub const TAG_FALLBACK: &str = "tag_fallback";
 /// Whether a site fetches the layers that a client's pull left out. On unless `false`.
 pub const COMPLETE_PULLS: &str = "complete_pulls";
+/// Whether a mirror's request whose name begins with this proxy project names the project. Unset: only for Docker Hub.
+pub const IN_PATH: &str = "proxy_cache_in_path";
 /// Where the vulnerabilities that are not counted are kept, as JSON. Has a way of its own and is none of the names.
 pub const ALLOWLIST: &str = "cve_allowlist";
 /// Where the id of the project's scanner is kept. It is none of the names either.
@@ -51,9 +53,10 @@ enum Holds {
     Schedule,
 }
 
-const NAMES: [(&str, Holds); 27] = [
+const NAMES: [(&str, Holds); 28] = [
     (TAG_FALLBACK, Holds::Flag),
     (COMPLETE_PULLS, Holds::Flag),
+    (IN_PATH, Holds::Flag),
     (RETENTION_SCHEDULE, Holds::Schedule),
     (RETENTION_WITHOUT_SITES, Holds::Sites),
     (PUBLIC, Holds::Flag),
@@ -288,7 +291,8 @@ mod tests {
     ];
 
     /// Read by pulls, retention, gates and scanning, whose tests switch them.
-    const TESTED_ELSEWHERE: [&str; 12] = [
+    const TESTED_ELSEWHERE: [&str; 13] = [
+        IN_PATH,
         TAG_FALLBACK,
         COMPLETE_PULLS,
         RETENTION_SCHEDULE,

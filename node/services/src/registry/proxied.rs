@@ -8,6 +8,7 @@ use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag};
 
 use super::blobs::{Blob, BlobError, ReadableBlob};
 use super::manifests::ManifestError;
+use super::metadata::IN_PATH;
 use super::mirror::{MirrorError, Piece, Plan, Prefetched, ProxiedRepository, Served};
 use super::outage::{TagAnswer, TagRequest};
 use super::{InternalFault, Listing, Page, Referrer, Registry, ShelfError, TagError};
@@ -19,15 +20,6 @@ use crate::proxy::RegistryVendor;
 use ground::workers::aside::wait_aside;
 use ground::workers::breathe;
 
-/// The kinds of registries that have names of one component, such as `pause`.
-const WITH_BARE_NAMES: [RegistryVendor; 5] = [
-    RegistryVendor::Registry,
-    RegistryVendor::Kubernetes,
-    RegistryVendor::Microsoft,
-    RegistryVendor::Ecr,
-    RegistryVendor::Acr,
-];
-
 /// A project that stands for a registry, to who names that registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorProject {
@@ -35,16 +27,19 @@ pub struct MirrorProject {
     pub project: ProjectName,
     /// Whether those without an account are given what it has.
     pub open: bool,
-    /// Set if each name at the registry begins with an owner or a project, as `library/nginx` does.
-    has_owners: bool,
+    /// The project's setting [`IN_PATH`].
+    pub in_path: Option<bool>,
+    /// Set for a cache of Docker Hub, where every name is `OWNER/NAME`.
+    is_of_docker_hub: bool,
 }
 
 impl MirrorProject {
     /// Tells whether a runtime has put this project in front of a name itself, as by containerd's `override_path`.
-    /// At a registry with owners, `PROJECT/app` is rather the image of an owner who is called like the project.
+    /// The upstream may have an owner who is called like the project, so only Docker Hub's names tell by themselves.
     #[must_use]
     pub fn is_named_in(&self, name: &RepositoryName) -> bool {
-        name.project_str() == self.project.as_str() && (!self.has_owners || name.path().contains('/'))
+        name.project_str() == self.project.as_str()
+            && self.in_path.unwrap_or_else(|| self.is_of_docker_hub && name.path().contains('/'))
     }
 }
 
@@ -72,11 +67,13 @@ impl Registry {
             let mut stands: Vec<_> = stands.collect();
             stands.sort_unstable_by_key(|(rank, _)| *rank);
             let mut vendors = upstream.kind.parse().ok().into_iter().chain(RegistryVendor::of_host(ns));
-            let has_owners = vendors.any(|vendor| !WITH_BARE_NAMES.contains(&vendor));
+            let is_docker_hub = vendors.any(|vendor| vendor == RegistryVendor::DockerHub);
             let stand_in = |project: &ProjectEntry| MirrorProject {
                 project: project.name.clone(),
                 open: upstream.open && project.settings.public,
-                has_owners,
+                in_path: project.settings.metadata.get(IN_PATH).map(|value| value == "true"),
+                // Docker Hub is also reached through other mirrors, whose type does not tell.
+                is_of_docker_hub: is_docker_hub || project.name.as_str() == "dockerhub",
             };
             stands.into_iter().map(|(_, project)| stand_in(project)).collect()
         })
@@ -351,13 +348,15 @@ mod tests {
 
     #[test]
     fn an_owner_who_is_called_like_the_project_is_not_taken_for_it() {
-        for (name, has_owners, is_named) in [
-            ("quay/coreos/etcd", true, true),
-            ("quay/busybox", true, false),
-            ("quay/busybox", false, true),
-            ("quayside/coreos/etcd", false, false),
+        for (name, is_of_docker_hub, in_path, is_named) in [
+            ("hub/library/nginx", true, None, true),
+            ("hub/nginx", true, None, false),
+            ("hub/group/api", false, None, false),
+            ("hub/pause", false, Some(true), true),
+            ("hub/library/nginx", true, Some(false), false),
+            ("hubs/library/nginx", true, Some(true), false),
         ] {
-            let project = MirrorProject { project: "quay".parse().unwrap(), open: true, has_owners };
+            let project = MirrorProject { project: "hub".parse().unwrap(), open: true, in_path, is_of_docker_hub };
             assert_eq!(project.is_named_in(&name.parse().unwrap()), is_named, "{name}");
         }
     }

@@ -135,6 +135,7 @@ fn a_statement_covers_only_the_version_that_it_names() {
         ("pkg:npm/lodash@4.17.21", "lodash", "3.10.1", false),
         ("pkg:npm/lodash@4.17.21", "lodash", "", false),
         ("pkg:npm/lodash", "lodash", "3.10.1", true),
+        ("pkg:pypi/flask-cors@3", "Flask_Cors", "3", true),
         ("pkg:npm/lodash", "other", "3.10.1", false),
         ("pkg:deb/debian/zlib@1.2%2Bdfsg-1?epoch=1", "zlib", "1:1.2+dfsg-1", true),
         ("pkg:deb/debian/zlib@1%3A1.2-1", "zlib", "1:1.2-1", true),

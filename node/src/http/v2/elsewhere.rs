@@ -64,11 +64,12 @@ impl Elsewhere {
     pub(super) fn route(&self, call: &Call, asked: &Route) -> Option<Route> {
         let (below, name) = (below(call)?, asked.repository()?);
         // Clients of the mirror listener can't put anything in front of a name.
-        if !matches!(call.origin.surface, Surface::Mirror(_))
-            && self.projects.iter().any(|project| project.is_named_in(name))
-            && call.gate().allows(&call.principal, RepositoryAction::Pull, name)
-        {
-            return Some(asked.clone());
+        let is_mirror = matches!(call.origin.surface, Surface::Mirror(_));
+        if let Some(project) = self.projects.iter().find(|project| !is_mirror && project.is_named_in(name)) {
+            // A runtime logs in only after a challenge. That reveals a private project, so it takes the setting.
+            if project.in_path.is_some() || call.gate().allows(&call.principal, RepositoryAction::Pull, name) {
+                return Some(asked.clone());
+            }
         }
         self.projects.iter().find_map(|project| {
             let route = Route::parse(&format!("/v2/{}/{below}", project.project)).ok()?;

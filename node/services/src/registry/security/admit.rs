@@ -333,9 +333,11 @@ impl Registry {
         if (!is_bound && at.rules.denied.is_empty()) || *blob == Digest::sha256(b"{}") {
             return Ok(());
         }
-        let (mut refusal, mut is_evidence, mut could_run) = (None, false, false);
+        let manifests = self.manifests_needing(at, blob).await?;
+        // A list that was cut short may hide a runnable manifest.
+        let (mut refusal, mut is_evidence, mut could_run) = (None, false, manifests.len() >= MAX_NAMING);
         let (mut is_of_artifact, mut is_of_refused_image) = (false, false);
-        for manifest in self.manifests_needing(at, blob).await? {
+        for manifest in manifests {
             ground::workers::breathe().await;
             let Some(facts) = self.facts(at, &manifest, None).await? else {
                 refusal = refusal.or(Self::check_denial(at, &manifest).err());

@@ -33,6 +33,15 @@ const IMAGE_CONFIGURATIONS: [&str; 2] =
 const LEGACY: [&str; 3] = ["application/octet-stream", "application/json", "text/html"];
 const FILE_SYSTEMS: [&str; 2] = ["application/vnd.oci.image.", "application/vnd.docker."];
 
+/// Types of layers of models and WebAssembly modules. Any other may be a file system, as EROFS and SquashFS are.
+const MODELS_AND_MODULES: [&str; 5] = [
+    "application/vnd.ollama.image.",
+    "application/wasm",
+    "application/vnd.wasm.",
+    "application/vnd.module.wasm.",
+    "application/vnd.w3c.wasm.",
+];
+
 /// Ends of the media types of layers that Trivy can't read, each with the reason.
 const UNREADABLE: [(&str, &str); 2] =
     [("+encrypted", "its layers are encrypted"), (".nydus.blob.v1", "its layers are in the format of Nydus")];
@@ -71,8 +80,8 @@ pub(in crate::registry) fn why_unscannable(manifest: &Manifest) -> Option<&'stat
 /// has a magic number, and a tar header has a checksum.
 pub(super) fn is_archive(start: &[u8]) -> bool {
     let stated = start.get(148..156).filter(|_| start.len() >= 512).and_then(|field| {
-        // Go reads the field up to the first NUL after the padding.
-        let digits = field.split(|byte| matches!(byte, b' ' | 0)).find(|digits| !digits.is_empty())?;
+        // Go reads the field up to the first NUL after the padding, and an empty one as 0.
+        let digits = field.split(|byte| matches!(byte, b' ' | 0)).find(|digits| !digits.is_empty()).unwrap_or(b"0");
         i64::from_str_radix(std::str::from_utf8(digits).ok()?, 8).ok()
     });
     let sum = |value: fn(u8) -> i64| {
@@ -110,19 +119,19 @@ pub enum ContentClass {
 
 impl ContentClass {
     /// Classifies by what a runtime would make of the manifest. A `subject` or an `artifactType` changes nothing, because
-    /// runtimes ignore both. Models and WebAssembly modules may have the configuration of an image, but no layer that
-    /// calls itself an archive. Gates check that claim against the first bytes of each blob.
+    /// runtimes ignore both. Models and WebAssembly modules may have the configuration of an image, and are known by
+    /// their layers' types. Gates check that claim against the first bytes of each blob.
     #[must_use]
     pub fn of(manifest: &Manifest) -> Self {
         let layers = manifest.layers();
-        let is_packed = |layer: &Descriptor| is_file_system(layer) || layer.media_type.as_str().contains(".tar");
+        let is_model = !layers.is_empty() && layers.iter().all(|layer| is_any(layer, &MODELS_AND_MODULES));
         if manifest.kind().is_index() {
             Self::Index
         } else if (!layers.is_empty() && layers.iter().all(|layer| is_any(layer, &EVIDENCE)))
             || manifest.config().is_some_and(|config| is_any(config, &[HARBOR_SBOM]))
         {
             Self::Evidence
-        } else if is_runnable(manifest) && (layers.is_empty() || layers.iter().any(is_packed)) {
+        } else if is_runnable(manifest) && !is_model {
             Self::Image
         } else {
             Self::Artifact
@@ -167,6 +176,8 @@ mod tests {
         for (config, layer, class) in [
             (image, tar, ContentClass::Image),
             (image, "application/vnd.example.rootfs.tar+zstd", ContentClass::Image),
+            (image, "application/vnd.erofs.layer.v1", ContentClass::Image),
+            (image, "text/plain", ContentClass::Image),
             (image, "application/vnd.ollama.image.model", ContentClass::Artifact),
             (image, "application/vnd.module.wasm.content.layer.v1+wasm", ContentClass::Artifact),
             ("application/json", "application/octet-stream", ContentClass::Image),
@@ -190,6 +201,9 @@ mod tests {
         let mut padded = *header.as_bytes();
         padded.copy_within(150..155, 148);
         padded[153..156].copy_from_slice(b"\0x\xff");
+        let mut unsummed = [0; 512];
+        unsummed[..2].copy_from_slice(b"\x80\x80");
+        assert!(is_archive(&unsummed), "its signed sum is 0");
         let packed = [&b"\x1f\x8b\x08"[..], b"\x28\xb5\x2f\xfd", b"\x53\x2a\x4d\x18", b"BZh9", b"\xfd7zXZ\0"];
         for archive in packed.into_iter().chain([&header.as_bytes()[..], &padded[..]]) {
             assert!(is_archive(archive) && !is_document(archive), "{archive:?}");

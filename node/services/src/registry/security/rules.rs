@@ -146,6 +146,13 @@ fn is_guarded(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
         || is_on(project, PREVENT_VULNERABLE)
 }
 
+/// Returns true if images of a project can expect a verdict. A database counts before any site has announced its epoch.
+fn has_scanner(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
+    book.configured_text("scanner_database").is_some_and(|database| !database.is_empty())
+        || book.security().scan_epochs(&project.scope).next().is_some()
+        || book.items().ids(RecordKind::SCANNER, None).next().is_some()
+}
+
 /// Harbor's switches, as gates. Like Harbor they are enforced for everybody, but a signer can read the manifest.
 fn switches(book: &DirectorySnapshot, project: &ProjectEntry) -> Vec<AppliedGate> {
     let named =
@@ -165,8 +172,7 @@ fn switches(book: &DirectorySnapshot, project: &ProjectEntry) -> Vec<AppliedGate
         // Clients send 0 for "never".
         let ends = list.expires_at.and_then(|at| u64::try_from(at).ok()).filter(|at| *at > 0);
         // Harbor serves what it has no scanner for.
-        let has_scanner = book.security().scan_epochs(&project.scope).next().is_some()
-            || book.items().ids(RecordKind::SCANNER, None).next().is_some();
+        let has_scanner = has_scanner(book, project);
         let gate = PullGate {
             severity: Some(setting("severity").and_then(Severity::from_word).unwrap_or(Severity::Unknown)),
             allow_unknown: !has_scanner,
@@ -231,6 +237,16 @@ impl ProjectRules {
 }
 
 impl Registry {
+    /// A warning if a project has `prevent_vul` and nothing scans its images.
+    #[must_use]
+    pub fn switch_warning(&self, project: &ProjectName) -> Option<&'static str> {
+        let is_idle = self.directory.read(|book| {
+            book.project(project)
+                .is_some_and(|project| is_on(project, PREVENT_VULNERABLE) && !has_scanner(book, project))
+        });
+        is_idle.then_some("prevent_vul refuses nothing yet: set scanner_database, or add a scanner")
+    }
+
     /// The rules of a project, if `wanted` says so of it.
     pub(super) fn rules_if(
         &self,

@@ -214,6 +214,8 @@ pub(super) fn objection(
             ("grace", format!("it has {}; the grace ends at {}", findings(found), moment(*ends)), update(found))
         }
     };
+    let is_of_platform = facts.children.contains(&image) && !matches!(objection.cause, Cause::Denied(_));
+    let message = if is_of_platform { format!("{message} (in its platform {image})") } else { message };
     PullObjection {
         gate: applied.map(|applied| applied.gate.name.clone()).unwrap_or_default(),
         floor: applied.is_some_and(AppliedGate::is_floor),

@@ -38,7 +38,7 @@ pub(in crate::http::api) async fn add(ask: &mut Ask<'_>) -> Result<Response, Err
         return Err(error::bad_request("only allow one key/value pair"));
     };
     ask.call.registry().add_metadata(ask.project()?, name, value, &ask.call.id).await?;
-    Ok(Ask::done())
+    super::project::changed(ask)
 }
 
 pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
@@ -48,7 +48,7 @@ pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, 
     let mut change = ProjectChange::default();
     change.set(name, Some(value))?;
     ask.call.registry().change_project(ask.project()?, change, &ask.call.id).await?;
-    Ok(Ask::done())
+    super::project::changed(ask)
 }
 
 pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {

@@ -137,7 +137,8 @@ pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, 
     let place = if by_name { made.name.to_string() } else { made.settings.id.to_string() };
     let is_ignored = asked.storage_limit.is_some_and(|bytes| bytes != 0) && quota.is_none();
     let ignored = [(is_ignored, "storage_limit is ignored: only system administrators set quotas")];
-    Ok(Ask::ignoring(ask.created(&format!("/api/v2.0/projects/{place}")), &ignored))
+    let created = ask.created(&format!("/api/v2.0/projects/{place}"));
+    Ok(Ask::ignoring(Ask::warning(created, ask.call.registry().switch_warning(&made.name)), &ignored))
 }
 
 /// The registries a client names for a project, by id, in their order; `None`: it says nothing about that.
@@ -224,6 +225,7 @@ fn said(metadata: &ProjectMetadata) -> impl Iterator<Item = (&'static str, &str)
         proxy_cache_immutable_tags,
         proxy_cache_platforms,
         proxy_cache_pins,
+        proxy_cache_in_path,
         proxy_cache_bytes,
         sparse,
         tag_home,
@@ -254,6 +256,7 @@ fn said(metadata: &ProjectMetadata) -> impl Iterator<Item = (&'static str, &str)
         ("proxy_cache_immutable_tags", proxy_cache_immutable_tags),
         ("proxy_cache_platforms", proxy_cache_platforms),
         ("proxy_cache_pins", proxy_cache_pins),
+        (metadata::IN_PATH, proxy_cache_in_path),
         ("proxy_cache_bytes", proxy_cache_bytes),
         ("sparse", sparse),
         ("tag_home", tag_home),
@@ -323,6 +326,7 @@ fn shown_metadata(project: &ProjectEntry, about: &ProjectDetails) -> ProjectMeta
         proxy_cache_immutable_tags: take("proxy_cache_immutable_tags"),
         proxy_cache_platforms: take("proxy_cache_platforms"),
         proxy_cache_pins: take("proxy_cache_pins"),
+        proxy_cache_in_path: take(metadata::IN_PATH),
         proxy_cache_bytes: take("proxy_cache_bytes"),
         sparse: take("sparse"),
         tag_home: take("tag_home"),
@@ -378,7 +382,12 @@ pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, 
         ),
         (asked.storage_limit.is_some_and(|bytes| bytes != 0), "storage_limit is ignored: change a quota under /quotas"),
     ];
-    Ok(Ask::ignoring(Ask::done(), &ignored))
+    Ok(Ask::ignoring(changed(ask)?, &ignored))
+}
+
+/// The answer to a change of a project's settings.
+pub(super) fn changed(ask: &Ask<'_>) -> Result<Response, Error> {
+    Ok(Ask::warning(Ask::done(), ask.call.registry().switch_warning(ask.project()?.name())))
 }
 
 pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {

@@ -70,3 +70,18 @@ async fn an_image_that_no_scan_can_read_is_refused_with_the_reason() {
         assert_eq!(edge.refusal(image.digest).await, "");
     }
 }
+
+#[tokio::test]
+async fn prevent_vul_refuses_from_the_moment_that_a_database_is_set_and_warns_until_then() {
+    let edge = shop().await;
+    edge.runnable("shop/app", Some("1"), "one").await;
+    let switch_on = async || {
+        let body = json!({ "metadata": { "prevent_vul": "true" } }).to_string();
+        edge.admin("PUT", "/api/v2.0/projects/shop", "Content-Type: application/json\r\n", body.as_bytes()).await
+    };
+    assert!(switch_on().await.header("warning").is_some_and(|text| text.contains("refuses nothing yet")));
+    assert_eq!(edge.refusal(1).await, "");
+    edge.amend("/configurations", json!({ "scanner_database": "shop/trivy-db:2" })).await;
+    assert_eq!(switch_on().await.header("warning"), None);
+    assert!(edge.refusal(1).await.contains("has not been scanned"));
+}

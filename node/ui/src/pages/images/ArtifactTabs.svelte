@@ -6,6 +6,7 @@
   import words from '@text/images';
   import Admission from '../security/Admission.svelte';
   import ImageScan from '../security/ImageScan.svelte';
+  import OtherPlatforms from '../security/OtherPlatforms.svelte';
   import Signatures from '../security/Signatures.svelte';
   import Attached from './Attached.svelte';
   import Build from './Build.svelte';
@@ -91,6 +92,9 @@
       {:else if tab === 'packages'}
         <Packages {subject} mayGenerate={isImage && !place.isCache && place.may('sbom', 'create')} />
       {:else if tab === 'findings'}
+        {#if platforms.length > 1}
+          <OtherPlatforms {repository} index={digest} others={platforms.filter((it) => it.digest !== image)} />
+        {/if}
         {#if isImage}<ImageScan {place} digest={image} />{/if}
         <Findings {subject} />
       {:else if tab === 'sites'}

@@ -13,11 +13,13 @@ export interface Finding {
   description: string;
 }
 
-/** Undefined for an artifact that is no image. */
-export async function loadScan(repository: string, digest: string): Promise<Api['ImageScan'] | undefined> {
-  const params = { path: artifactPath(repository, digest) };
-  return (await body(api.GET(`/mesh${ARTIFACT}/scans`, { params }))).at(0);
+/** One for an image, and one for each platform of an index. */
+export function loadScans(repository: string, digest: string): Promise<Api['ImageScan'][]> {
+  return body(api.GET(`/mesh${ARTIFACT}/scans`, { params: { path: artifactPath(repository, digest) } }));
 }
+
+/** Undefined for an artifact that is no image. */
+export const loadScan = async (repository: string, digest: string) => (await loadScans(repository, digest)).at(0);
 
 export const isUnderWay = (scan?: Api['ImageScan'] | null) => scan?.status === 'Pending' || scan?.status === 'Running';
 

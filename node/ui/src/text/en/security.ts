@@ -91,6 +91,12 @@ export default {
     database: 'Database made',
     clean: 'No findings',
     cleanText: 'The scanner found nothing. It knows only what its database knew.',
+    otherPlatforms: {
+      text: (concerns: string[]) => `In this index, ${concerns.join('; ')}.`,
+      unscanned: 'has not been scanned',
+      vulnerable: 'has findings',
+      notJudged: 'could not be fully judged',
+    },
     notJudged: 'Not fully judged',
     notJudgedText: (reason: string) => `This image could not be fully judged: ${reason}.`,
     unlisted: (number: number) => `${counted(number, 'finding')} can be counted here, but not listed.`,
