@@ -117,7 +117,7 @@ impl Findings {
             session.terminal.warn(&format!("{images} could not be fully judged: `portolan findings IMAGE` says why"));
             has_gaps = true;
         }
-        let none = if has_gaps { "no findings in what could be judged" } else { "no findings" };
+        let none = if has_gaps { "no findings in what could be judged\n" } else { "no findings\n" };
         if items.is_empty() { session.print(none, &items) } else { session.print_list(&COLUMNS, &items) }
     }
 

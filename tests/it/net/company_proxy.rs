@@ -69,8 +69,8 @@ fn every_client_goes_through_the_proxy_of_the_environment() {
         "upstream create far --url https://far.invalid",
         "upstream create plain --url http://plain.invalid:5000",
         "upstream create near --url https://registry.near.invalid",
-        "project webhook library create public --url http://hook.invalid/in",
-        "project webhook library create private --url http://10.0.0.9/in",
+        "project webhook library create public --event push --url http://hook.invalid/in",
+        "project webhook library create private --event push --url http://10.0.0.9/in",
     ] {
         node.cli(&line.split(' ').collect::<Vec<_>>()).expect_success();
     }

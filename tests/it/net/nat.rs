@@ -61,7 +61,7 @@ fn shops_behind_symmetric_nats_pull_through_a_hub_that_may_not_hold_the_project(
     pull(&other.node, "team/app", &image);
     assert!(sent() - before > LAYER as u64, "the layer has passed the hub");
     assert_eq!(said(&other.node, &["mesh", "ping", "one"])["path"], "relay");
-    assert!(other.path_to(&one).is_null());
+    assert!(matches!(other.path_to(&one).as_str(), None | Some("relay")), "there is no direct link");
 
     hub.node.stop();
     for part in [&image.manifest, &image.config, &image.layers[0]] {

@@ -132,7 +132,7 @@ fn an_access_key_is_exchanged_at_ecr_and_creates_and_deletes_there() {
     let as_password = basic(&format!("{}:{}", KEY.0, KEY.1));
     assert_eq!(cloud.internet.count(|request, _| request.header("authorization") == as_password), 0);
 
-    add_upstream(node, "wrong", ("aws-ecr", &url), ("AKIAWRONG", KEY.1), &[]);
+    add_upstream(node, "wrong", ("aws-ecr", &url), ("AKIAWRONGWRONGWRONG0", KEY.1), &[]);
     assert!(node.cli(&["upstream", "ping", "wrong"]).expect_failure().contains("unknown key"));
     for url in [format!("https://{ECR_API}"), "https://registry.example".to_owned()] {
         let credential = json!({"access_key": KEY.0, "access_secret": KEY.1});

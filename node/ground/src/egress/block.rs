@@ -69,11 +69,13 @@ const fn v6(address: [u16; 8], bits: u8) -> AddressBlock {
 }
 
 /// Where clouds answer with the machine's own credentials. No block opens these, only their very address.
-const METADATA: [AddressBlock; 5] = [
+const METADATA: [AddressBlock; 7] = [
     v4([169, 254, 169, 254], 32),
     v4([169, 254, 170, 2], 32),
+    v4([100, 96, 0, 96], 32),
     v4([100, 100, 100, 200], 32),
     v4([168, 63, 129, 16], 32),
+    v6([0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23], 128),
     v6([0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254], 128),
 ];
 

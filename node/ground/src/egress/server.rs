@@ -133,7 +133,7 @@ impl ProxyServer {
             return Ok(());
         }
         Err(self.failure(match self.login {
-            Some(_) => "refuses the login (407); it must accept Basic authentication",
+            Some(_) => "refuses the login (407): check the name and the password, and that it takes Basic logins",
             None => "wants a login (407): put NAME:PASSWORD@ before the host in its URL",
         }))
     }

@@ -70,7 +70,7 @@ impl JobTiming {
     /// # Errors
     /// [`JobError::Invalid`].
     pub fn cron(text: &str) -> Result<Self, JobError> {
-        parse_cron(text).map(|_| Self::Cron(text.into())).ok_or_else(|| JobError::Invalid(format!("not {CRON_FORM}")))
+        parse_cron(text).map(|_| Self::Cron(text.into())).ok_or_else(|| JobError::Invalid(cron_fault(text)))
     }
 
     /// The next start, counted from now.
@@ -186,6 +186,22 @@ fn parse_cron(text: &str) -> Option<Cron> {
     parser.sloppy_ranges(true).dom_and_dow(both).build().parse(&text).ok()
 }
 
+/// Names the first field that is refused by itself, or else the form of a cron text.
+fn cron_fault(text: &str) -> String {
+    const NAMES: [&str; 6] = ["second", "minute", "hour", "day", "month", "weekday"];
+    let text = with_seconds(text);
+    let fields: Vec<_> = text.split_ascii_whitespace().collect();
+    let is_bad = |at: &usize| {
+        let mut alone = ["*"; 6];
+        alone[*at] = fields[*at];
+        parse_cron(&alone.join(" ")).is_none()
+    };
+    match (0..6).filter(|_| fields.len() == 6 && text.len() <= MAX_CRON).find(is_bad) {
+        Some(at) => format!("not valid cron: the {} can't be {:?}", NAMES[at], fields[at]),
+        None => format!("not {CRON_FORM}"),
+    }
+}
+
 fn next_match(text: &str, after: Timestamp) -> Option<Timestamp> {
     parse_cron(text)?.find_next_occurrence(&Utc::of(after)?, false).ok()?.timestamp()
 }
@@ -292,6 +308,7 @@ mod tests {
         ] {
             assert!(JobTiming::try_from(bad.to_owned()).is_err(), "{bad}");
         }
+        assert_eq!(cron_fault("0 25 * * *"), "not valid cron: the hour can't be \"25\"");
     }
 
     #[test]

@@ -50,10 +50,12 @@ impl AwsSigner {
 }
 
 fn is_access_key(name: &str) -> bool {
-    (name.starts_with("AKIA") || name.starts_with("ASIA")) && name.bytes().all(|byte| byte.is_ascii_alphanumeric())
+    (name.starts_with("AKIA") || name.starts_with("ASIA"))
+        && name.len() == 20
+        && name.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit())
 }
 
-/// Checks the URL and the user name of an upstream of the type `aws-ecr`.
+/// Checks the URL and the user name of an upstream of any type for mistakes with ECR.
 ///
 /// # Errors
 /// The advice for a URL that is no registry, or at which an access key would be sent as a password.
@@ -61,6 +63,9 @@ pub fn check_ecr_upstream(url: &str, user: &str) -> Result<(), String> {
     let Ok(origin) = url.parse::<RemoteOrigin>() else { return Ok(()) };
     if origin.host().starts_with("api.ecr.") {
         return Err(format!("{} is ECR's API, not a registry: write {URL_FORM}", origin.host()));
+    }
+    if is_access_key(user) && user.starts_with("ASIA") {
+        return Err("a temporary AWS key needs a session token: use a lasting key (AKIA…) or the machine's role".into());
     }
     if is_access_key(user) && EcrAddress::of(&origin).is_none() {
         return Err(format!("an AWS access key can be used only with a URL of the form {URL_FORM}"));
@@ -92,6 +97,12 @@ impl EcrAddress {
                 (account, region, ("ecr-fips", "amazonaws.com"), ("sts", "amazonaws.com"))
             }
             [account, "dkr-ecr", region, "on", "aws"] => (account, region, ("ecr", "api.aws"), ("sts", "api.aws")),
+            [account, "dkr-ecr-fips", region, "on", "aws"] => {
+                (account, region, ("ecr-fips", "api.aws"), ("sts", "api.aws"))
+            }
+            [account, "dkr-ecr", region, "on", "amazonwebservices", "com", "cn"] => {
+                (account, region, ("ecr", "api.amazonwebservices.com.cn"), ("sts", "amazonaws.com.cn"))
+            }
             _ => return None,
         };
         let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -257,6 +268,11 @@ mod tests {
             ("123456789012.dkr.ecr.cn-north-1.amazonaws.com.cn", Some("api.ecr.cn-north-1.amazonaws.com.cn")),
             ("123456789012.dkr.ecr-fips.us-gov-west-1.amazonaws.com", Some("ecr-fips.us-gov-west-1.amazonaws.com")),
             ("123456789012.dkr-ecr.us-east-2.on.aws", Some("ecr.us-east-2.api.aws")),
+            ("123456789012.dkr-ecr-fips.us-east-2.on.aws", Some("ecr-fips.us-east-2.api.aws")),
+            (
+                "123456789012.dkr-ecr.cn-north-1.on.amazonwebservices.com.cn",
+                Some("ecr.cn-north-1.api.amazonwebservices.com.cn"),
+            ),
             ("http://123456789012.dkr.ecr.eu-west-1.amazonaws.com", None),
             ("123456789012.dkr.ecr.eu-west-1.amazonaws.com:8443", None),
             ("123456789012.dkr.ecr.eu-west-1.amazonaws.com.example.org", None),
@@ -269,6 +285,8 @@ mod tests {
             assert_eq!(check_ecr_upstream(url, "AWS"), Ok(()), "{url}");
         }
         assert!(check_ecr_upstream("https://api.ecr.eu-west-1.amazonaws.com", "").unwrap_err().contains("ACCOUNT"));
+        assert!(check_ecr_upstream("r.example.org", "ASIAIOSFODNN7EXAMPLE").unwrap_err().contains("session token"));
+        assert_eq!(check_ecr_upstream("r.example.org", "ASIAPACIFIC"), Ok(()));
     }
 
     /// The expected signature is botocore's.

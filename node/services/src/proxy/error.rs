@@ -9,6 +9,14 @@ use ground::egress::ProxyFailure;
 use protocol::Digest;
 use protocol::manifest::ManifestParseError;
 
+fn address_advice(address: IpAddr) -> &'static str {
+    if ground::egress::block::is_private(address) {
+        "if that is intended, allow private addresses for this upstream (portolan upstream edit NAME --private-address)"
+    } else {
+        "it is reserved, so --private-address does not allow it"
+    }
+}
+
 /// What was waited for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
@@ -34,10 +42,7 @@ pub enum UpstreamViolation {
     )]
     Realm(String),
     /// A name that resolves to no public address.
-    #[error(
-        "{0} is not a public address: if that is intended, allow private addresses for this upstream (portolan \
-         upstream edit NAME --private-address)"
-    )]
+    #[error("{0} is not a public address: {advice}", advice = address_advice(*.0))]
     Address(IpAddr),
     /// A redirect that can't be read, or leads to no registry.
     #[error("its redirect has no valid location")]

@@ -24,7 +24,7 @@ use crate::directory::{
     stored_by_id,
 };
 use crate::policy::{Resource, SystemPermit};
-use crate::proxy::{RegistryVendor, RemoteOrigin, UpstreamError, check_ecr_upstream};
+use crate::proxy::{RemoteOrigin, UpstreamError, check_ecr_upstream};
 use crate::registry::Registry;
 use crate::registry::mirror::Exposure;
 use storage::Store;
@@ -126,7 +126,7 @@ impl GovernedResource for UpstreamKind {
             let known = PRESETS.iter().filter(|preset| preset.url == upstream.url);
             upstream.realms = known.flat_map(|preset| preset.realms).map(|realm| (*realm).to_owned()).collect();
         }
-        check_ecr(upstream, "").map_err(invalid)?;
+        check_ecr_upstream(&upstream.url, "").map_err(invalid)?;
         check(upstream)
     }
 
@@ -283,10 +283,6 @@ fn check(Upstream { name, description, kind, realms, certificates, .. }: &Upstre
     Ok(())
 }
 
-fn check_ecr(upstream: &Upstream, user: &str) -> Result<(), String> {
-    if upstream.kind == RegistryVendor::Ecr.as_str() { check_ecr_upstream(&upstream.url, user) } else { Ok(()) }
-}
-
 /// Whether the upstream gets a host name that has only private addresses and that no certificate proves. The name is
 /// resolved only now, so the owner of a public name can't lead the node into a private network later.
 async fn moves_to_private_network(registry: &Registry, old: Option<&Upstream>, change: &RegistryChange) -> bool {
@@ -315,7 +311,7 @@ impl UpstreamLogin {
 
     /// Refuses an AWS access key that would be sent as a password.
     pub(in crate::registry) fn check(&self, upstream: &Upstream) -> Result<(), String> {
-        check_ecr(upstream, &self.user)
+        check_ecr_upstream(&upstream.url, &self.user)
     }
 
     /// User name and password, then the text of the [`Exposure`]. Logins stored by older versions lack that text.

@@ -60,7 +60,9 @@ fn read_person(provider: &OidcProvider, claims: &JwtClaims) -> Result<DescribedP
     let subject = claims.text("sub").ok_or_else(|| missing("id (sub)"))?;
     let login = user_name(provider, claims).ok_or_else(|| missing("usable user name"))?;
     // Zitadel sends roles as the keys of an object.
-    let keys = claims.get(groups_claim(provider)).and_then(Value::as_object).map(|it| it.keys().cloned().collect());
+    let granted = |(role, value): (&String, &Value)| (value.is_object() || *value == true).then(|| role.clone());
+    let roles = claims.get(groups_claim(provider)).and_then(Value::as_object);
+    let keys = roles.map(|roles| roles.iter().filter_map(granted).collect());
     let mut groups: Vec<String> = keys.unwrap_or_else(|| claims.values(groups_claim(provider)));
     let administrator = groups.iter().any(|group| provider.admin_groups.contains(group));
     if let Some(filter) = group_filter(provider).map_err(OidcError::Refused)? {
@@ -131,7 +133,9 @@ mod tests {
 
     #[test]
     fn groups_may_be_a_text_a_list_or_the_keys_of_an_object() {
-        for groups in [json!("dev"), json!(["dev"]), json!({ "dev": { "4711": "example.zitadel.cloud" } })] {
+        for groups in
+            [json!("dev"), json!(["dev"]), json!({ "dev": { "4711": "example.zitadel.cloud" }, "admins": false })]
+        {
             let claims = json!({ "sub": "1", "name": "Ada", "groups": groups });
             assert_eq!(read(&OidcProvider::default(), claims).unwrap().person.groups, ["dev"]);
         }

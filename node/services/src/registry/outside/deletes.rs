@@ -59,7 +59,9 @@ impl Attempt<'_> {
         if !self.of.run.selection.only_images {
             return Ok(true);
         }
-        let Some(manifest) = self.manifest_there(&Reference::Digest(digest)).await? else { return Ok(true) };
+        let manifest = self.manifest_there(&Reference::Digest(digest)).await?;
+        let manifest =
+            manifest.ok_or_else(|| TransferError::lasting(format!("the type of {digest} can't be read there")))?;
         Ok(is_image(parsed(&manifest)?.artifact_type()))
     }
 

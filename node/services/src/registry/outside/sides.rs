@@ -232,7 +232,11 @@ impl Attempt<'_> {
             Reference::Digest(_) => pushes,
             Reference::Tag(tag) => match self.of.listed_there.get_or_try_init(list).await? {
                 Some(listed) => !listed.contains(tag),
-                None => pushes || (status == 403 && subject_of(tag).is_some()),
+                None if !pushes && status == 403 && subject_of(tag).is_some() => {
+                    self.of.note(&format!("{tag}: refused, as is the list of tags; if it exists, it was not copied"));
+                    true
+                }
+                None => pushes,
             },
         };
         if is_absent { Ok(None) } else { Err(error.into()) }

@@ -222,6 +222,7 @@ impl<'a> Transfer<'a> {
             return Ok(());
         }
         if self.run.selection.only_images && !Box::pin(attempt.is_image_at_source(digest)).await? {
+            self.note(&format!("{tag}: left out, because the rule selects only images"));
             return Ok(());
         }
         attempt.copy_tag(&tag, digest, 0).await?;
