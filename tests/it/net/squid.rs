@@ -8,13 +8,14 @@ use std::path::Path;
 use serde_json::json;
 use tempfile::TempDir;
 use tests::net::{Host, Network, Shape};
-use tests::node::{Setup, TestNode};
+use tests::node::{ADMIN, PASSWORD, Setup, TestNode};
 use tests::process::{self, Daemon, Signal};
 use tests::tls::Authority;
 use tests::{push, tools, wait};
 
 use super::{PORT, Site};
-use crate::mesh::{SOON, invite};
+use crate::mesh::{SOON, invite, said};
+use crate::mesh_accounts::until_let_in;
 
 const LOGIN: &str = "shop:s3cret%40";
 
@@ -102,10 +103,9 @@ fn a_site_behind_squid_caches_images_and_joins_a_mesh() {
     wait::until("a link by TCP", SOON, || (shop.path_to(&hub) == "tcp").then_some(()));
     push::image(&hub.node.admin(), "library/down", "1", "down");
     shop.serves("library/down", "1");
-    let admin = wait::until("the shop's administrator", SOON, || {
-        Some(shop.node.admin()).filter(|admin| admin.get("/api/v2.0/users/current").status == 200)
-    });
-    push::image(&admin, "library/up", "1", "up");
+    said(&hub.node, &["user", "login-at", ADMIN, "shop"]);
+    until_let_in(&shop.node, ADMIN, PASSWORD);
+    push::image(&shop.node.admin(), "library/up", "1", "up");
     hub.serves("library/up", "1");
 
     // A node of its own, so that no other site can fetch for it.
@@ -124,7 +124,7 @@ fn a_site_behind_squid_caches_images_and_joins_a_mesh() {
         cache.node.admin().post_json("/api/v2.0/projects", &project).expect(201);
         // The second image has the same tag, and Squid must not answer with the first.
         for seed in ["old", "new"] {
-            let image = push::image(&registry.admin(), "library/app", "1", seed);
+            let image = push::image(&registry.admin(), "library/app", "1", &format!("{name} {seed}"));
             wait::until("the upstream's image", SOON, || {
                 let answer = cache.node.web().get(&format!("/v2/{name}/library/app/manifests/1"));
                 (answer.status == 200 && answer.header("Docker-Content-Digest") == image.digest).then_some(())
@@ -141,8 +141,8 @@ fn a_site_behind_squid_caches_images_and_joins_a_mesh() {
     ] {
         let node = through(proxy, setup);
         for name in ["secure", "plain"] {
-            let said = node.cli(&["upstream", "ping", name]).everything();
-            assert!(said.contains(printed), "{name}: {said}");
+            let told = node.cli(&["upstream", "ping", name]).everything();
+            assert!(told.contains(printed), "{name}: {told}");
         }
     }
 

@@ -79,6 +79,8 @@ fn a_node_and_the_version_before_it_are_one_mesh() {
         let first = Site::start(host(), None, program(older_first));
         let token = invite(&first.node, "second", &["--authority"]);
         let second = Site::start(host(), Some(token), program(!older_first));
+        // A 0.3.0 site takes a push before it has the records, and then makes the project a second time.
+        wait::until("the project", SOON, || crate::mesh::has_project(&second.node, "library").then_some(()));
         let (one, other) = (first.node.admin(), second.captain());
         push::image(&one, "library/app", "1", "of the first");
         push::image(&other, "library/app", "2", "of the second");

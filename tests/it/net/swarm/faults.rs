@@ -39,11 +39,12 @@ const FAULTS: [Fault; 4] = [Fault::Dies, Fault::Stalls, Fault::Lies, Fault::IsRe
 const MOMENTS: [Moment; 3] = [Moment::Start, Moment::Middle, Moment::End];
 
 impl Moment {
-    const fn offset(self) -> usize {
+    /// Each attempt moves the end forward, in case the rest was in flight already at the fault.
+    const fn offset(self, attempt: usize) -> usize {
         match self {
             Self::Start => 0,
             Self::Middle => SIZE / 2,
-            Self::End => SIZE - 5 * GROUP,
+            Self::End => SIZE - 5 * attempt * GROUP,
         }
     }
 }
@@ -142,12 +143,13 @@ impl Table {
             return;
         }
         // On a loaded machine, the transfer may be complete before the fault.
-        let has_hit = (1..=4).any(|attempt| self.attempt(&format!("{case}-{attempt}"), role, fault, moment));
+        let has_hit =
+            (1..=4).any(|attempt| self.attempt(&format!("{case}-{attempt}"), role, fault, moment.offset(attempt)));
         assert!(has_hit, "{case}: the pull never had to change its source");
     }
 
     /// Returns whether the fault has hit the transfer.
-    fn attempt(&mut self, case: &str, role: Role, fault: Fault, moment: Moment) -> bool {
+    fn attempt(&mut self, case: &str, role: Role, fault: Fault, offset: usize) -> bool {
         if let Some((role, fault)) = self.last.replace((role, fault)) {
             self.restore(role, fault, &format!("after-{case}"));
         }
@@ -159,7 +161,7 @@ impl Table {
         layer.publish(&self.source, &[&self.hub, &self.fetcher, &self.client]);
         let logged = [&self.fetcher, &self.client].map(|site| site.node.log().len());
 
-        let pull = self.pull_until(&layer, role, fault, moment.offset());
+        let pull = self.pull_until(&layer, role, fault, offset);
         let guilty = self.site(role).name.clone();
         match fault {
             Fault::Dies => self.site(role).node.kill9(),
@@ -185,7 +187,7 @@ impl Table {
         let has_sent = |tried: &&Value| tried["outcome"].as_str().unwrap().contains(" bytes");
         let senders = transfers[0]["tried"].as_array().unwrap().iter().filter(has_sent);
         let (before, after): (Vec<_>, Vec<_>) = senders.partition(|tried| tried["source"] == guilty);
-        !after.is_empty() && (moment == Moment::Start || !before.is_empty())
+        !after.is_empty() && (offset == 0 || !before.is_empty())
     }
 
     fn restore(&mut self, role: Role, fault: Fault, name: &str) {
