@@ -1,7 +1,7 @@
 //! A Portolan node: the HTTP server ([`http`]) and the wiring of all parts ([`app`]).
 //!
 //! The other rooms are in the crates below this folder, so that they compile side by side and a change rebuilds only what
-//! stands above it. They are re-exported here. `docs/architecture.md` gives their order.
+//! stands above it. They are re-exported here. `docs/internals/architecture.md` gives their order.
 
 pub mod app;
 pub mod http;

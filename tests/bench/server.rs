@@ -327,8 +327,8 @@ fn zot(home: &Path, data: &Path, addr: SocketAddr, syncs: bool) -> io::Result<Co
         "log": { "level": "error" },
     });
     fs::write(home.join("config.json"), config.to_string())?;
-    let program =
-        tests::tools::locate("zot").ok_or_else(|| io::Error::other("no program zot: see docs/benchmarks.md"))?;
+    let program = tests::tools::locate("zot")
+        .ok_or_else(|| io::Error::other("no program zot: see docs/reference/benchmarks.md"))?;
     let mut command = Command::new(program);
     command.arg("serve").arg(home.join("config.json"));
     Ok(command)

@@ -1,6 +1,6 @@
 //! The OCI API where the conformance program does not look: pages, conditions, ranges, sessions, error bodies.
 //!
-//! Each story names the sentence of the specification or of `docs/api.md` it holds the node to.
+//! Each story names the sentence of the specification or of `docs/reference/api.md` it holds the node to.
 
 use serde_json::json;
 use tests::image::digest_of;

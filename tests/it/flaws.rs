@@ -1,4 +1,4 @@
-//! Flaws others shipped, each kept out by a test. `docs/security/flaws.md` maps every published id to one of these, to
+//! Flaws others shipped, each kept out by a test. `docs/internals/flaws.md` maps every published id to one of these, to
 //! a test beside the code, or to the reason it can't apply yet; the test here keeps that table honest.
 
 mod authority;
@@ -89,7 +89,7 @@ CVE-2026-49254 CVE-2026-22039 CVE-2026-41323";
 #[test]
 fn every_published_flaw_has_its_test_or_its_reason() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let table = fs::read_to_string(root.join("docs/security/flaws.md")).unwrap();
+    let table = fs::read_to_string(root.join("docs/internals/flaws.md")).unwrap();
     let functions = function_names(root);
     let mut listed = BTreeSet::new();
     for row in table.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| id")) {

@@ -1,7 +1,7 @@
 //! The house keeps its shape: imports point one way, and `protocol` stays pure.
 //!
-//! Read from the sources and manifests themselves, so that the picture in `docs/architecture.md` can't drift from the
-//! code.
+//! Read from the sources and manifests themselves, so that the picture in `docs/internals/architecture.md` can't drift
+//! from the code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -1,5 +1,5 @@
-//! Evil peers and evil upstreams have their tests beside the code; here `docs/security/peers.md` and `upstreams.md`, which name
-//! them, are kept honest.
+//! Evil peers and evil upstreams have their tests beside the code; here `docs/internals/peers.md` and `upstreams.md`,
+//! which name them, are kept honest.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -26,7 +26,7 @@ certificate for another name, name traversal in a redirect, pagination loop, tag
 
 #[test]
 fn every_way_to_be_evil_has_its_test() {
-    let listed = tested("docs/security/peers.md");
+    let listed = tested("docs/internals/peers.md");
     for case in CASES.split(", ").chain(["stolen, reused, expired token", "over-long, truncated, unknown frames"]) {
         assert!(listed.iter().any(|row| row == case), "no row for {case:?}");
     }
@@ -34,7 +34,7 @@ fn every_way_to_be_evil_has_its_test() {
 
 #[test]
 fn every_way_an_upstream_can_be_evil_has_its_test() {
-    let listed = tested("docs/security/upstreams.md");
+    let listed = tested("docs/internals/upstreams.md");
     for case in UPSTREAMS.split(", ") {
         assert!(listed.iter().any(|row| row.starts_with(case)), "no row for {case:?}");
     }

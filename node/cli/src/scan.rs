@@ -168,7 +168,12 @@ pub(super) fn checks(status: &NodeStatus, now: Timestamp) -> Vec<Check> {
             if obstacle.is_empty() { " yet".to_owned() } else { format!("; here: {obstacle}") }
         );
         let effect = "images get no verdict, and gates treat them as unknown";
-        checks.push(Check::fail(name, cause, effect, "install Trivy and set scanner_database: see docs/scanning.md"));
+        checks.push(Check::fail(
+            name,
+            cause,
+            effect,
+            "install Trivy and set scanner_database: see docs/concepts/scanning.md",
+        ));
     } else if it.obstacle.is_some() && others.is_none() {
         checks.push(Check::warn(
             name,

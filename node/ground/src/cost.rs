@@ -1,5 +1,6 @@
 //! What a thread has spent, in units that are the same on every machine. The test of the hot requests reads them
-//! (`docs/benchmarks.md`, "Costs"). Without the feature `testing` nothing is counted, and the locks are the standard ones.
+//! (`docs/reference/benchmarks.md`, "Costs"). Without the feature `testing` nothing is counted, and the locks are the
+//! standard ones.
 #![expect(clippy::disallowed_types, reason = "the one place that wraps the standard locks")]
 
 use std::sync::{self, LockResult, MutexGuard, RwLockReadGuard, RwLockWriteGuard, TryLockResult};

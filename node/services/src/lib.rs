@@ -1,4 +1,5 @@
-//! What a node does, without its HTTP server and its command line. `docs/architecture.md` gives the order of the rooms.
+//! What a node does, without its HTTP server and its command line. `docs/internals/architecture.md` gives the order of
+//! the rooms.
 
 pub mod auth;
 pub mod directory;

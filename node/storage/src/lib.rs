@@ -10,8 +10,8 @@
 //! [`Store`] joins them and owns the order in which they become durable: bytes first, rows second. Nothing above this
 //! room knows redb, a path or a file name; nothing below it knows HTTP or who is asking.
 //!
-//! What a crash loses: nothing that was acknowledged as the durability contract says (`docs/durability.md`). Bytes
-//! without a row may remain; rows without bytes may not.
+//! What a crash loses: nothing that was acknowledged as the durability contract says (`docs/concepts/durability.md`).
+//! Bytes without a row may remain; rows without bytes may not.
 
 pub mod audit;
 pub mod backup;

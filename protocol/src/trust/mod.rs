@@ -2,7 +2,7 @@
 //!
 //! Everything follows from the records of the trust scope and the endorsements, evaluated from the root downward: a
 //! record affects only nodes strictly below its author. Nothing here depends on the order of arrival, and no time of
-//! day decides whether a record counts (`docs/why/trust.md`).
+//! day decides whether a record counts (`docs/internals/why/trust.md`).
 
 mod change;
 mod charter;

@@ -1,7 +1,8 @@
 //! What a fleet is asked to show, each as one command: `cargo sim fleet NAME`, in two sizes.
 //!
 //! A scenario builds a fleet, does something to it, and reports [`Finding`]s: a figure, and the bar it must not pass. The
-//! small size runs with the tests; the large one, with `--long`, is the one whose figures stand in `docs/benchmarks.md`.
+//! small size runs with the tests; the large one, with `--long`, is the one whose figures stand in
+//! `docs/reference/benchmarks.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,4 +1,4 @@
-//! What must hold on a disk that a crash left: the contract of `docs/durability.md`, as one function.
+//! What must hold on a disk that a crash left: the contract of `docs/concepts/durability.md`, as one function.
 //!
 //! Owns nothing. It reads through the node's own storage, opened on that disk, and the audit log as a person would.
 

@@ -7,7 +7,7 @@ from kit.nodes import PASSWORD
 from kit.pages import REPOSITORY
 from kit.world import World, story
 
-PAGE = "docs/governance.md"
+PAGE = "docs/how-to/governance.md"
 
 
 @story(PAGE)

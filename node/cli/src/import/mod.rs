@@ -1,7 +1,7 @@
 //! `portolan import`: the content of another registry, of an image layout, or all of a Harbor, brought to a node.
 //!
 //! It runs in this process, which reads there and pushes here: [`copy`] from a [`source`] to a [`target`]. Why:
-//! `docs/why/import.md`.
+//! `docs/internals/why/import.md`.
 
 mod access;
 mod copy;

@@ -2,7 +2,7 @@
 //!
 //! `v1.PAYLOAD.MAC`, both base64url, the MAC HMAC-SHA256 under a key only this site has. There is no header that names
 //! an algorithm or a key, so there is none to confuse (CVE-2025-24976, CVE-2026-33322): see
-//! `docs/why/access.md`. A token is good for minutes, at this site, for its scopes, and only while the
+//! `docs/internals/why/access.md`. A token is good for minutes, at this site, for its scopes, and only while the
 //! account's generation is the one it carries.
 
 use std::collections::HashMap;

@@ -1,5 +1,5 @@
 //! Requests to the administration interface that travel to another site: how they look on the way, and whom they are
-//! handed to. Owns no state. Whose word counts for what: `docs/why/access.md`.
+//! handed to. Owns no state. Whose word counts for what: `docs/internals/why/access.md`.
 //!
 //! Who serves one says first that it will; only then it is told what is wanted and who asks. So a request that did not
 //! arrive can be handed to another site, and one that may have been carried out never is.

@@ -40,7 +40,7 @@ pub(super) fn config(trust: &Trust, clock: Arc<dyn Clock>) -> Result<ClientConfi
             own.map_err(|error| format!("the client certificate can't be used: {error}"))?
         }
     };
-    // One congestion window for each download: see docs/why/proxy.md.
+    // One congestion window for each download: see docs/internals/why/proxy.md.
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(config)
 }

@@ -225,10 +225,10 @@ mod tests {
             (format!("/v2/a/b/blobs/uploads/{ID}"), Route::Upload { name: name("a/b"), id: ID.parse().unwrap() }),
             (format!("/v2/a/b/referrers/sha256:{HEX}"), Route::Referrers { name: name("a/b"), digest }),
         ];
-        let documented = include_str!("../../../../docs/api.md");
+        let documented = include_str!("../../../../docs/reference/api.md");
         for (path, route) in table {
             let label = format!("(label `{}`)", route.label());
-            assert!(documented.contains(&label), "docs/api.md says nothing of {label}");
+            assert!(documented.contains(&label), "docs/reference/api.md says nothing of {label}");
             for colon in [":", "%3A", "%3a"] {
                 assert_eq!(Route::parse(&path.replace(':', colon)).as_ref(), Ok(&route), "{path} with {colon}");
             }

@@ -3,8 +3,9 @@
 //! What strangers can cause again and again (wrong passwords, refusals) is told when it first happens,
 //! and what follows of the same name and address within a minute in one entry, with its count. Pulls leave summaries (`pulls`).
 //!
-//! Owns a bounded queue in memory: what is in it when the process is killed is lost, as `docs/durability.md` says. Who
-//! notes something never waits; when the queue is full the note is dropped and counted, and the log says how many were.
+//! Owns a bounded queue in memory: what is in it when the process is killed is lost, as `docs/concepts/durability.md`
+//! says. Who notes something never waits; when the queue is full the note is dropped and counted, and the log says how
+//! many were.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;

@@ -1,5 +1,5 @@
-//! "What happens when" of `docs/consistency.md`. `rows.txt` names the test of each row, and this file checks that table.
-//! The stories that belong to no other subject are beside it.
+//! "What happens when" of `docs/concepts/consistency.md`. `rows.txt` names the test of each row, and this file checks
+//! that table. The stories that belong to no other subject are beside it.
 
 mod collisions;
 pub(super) mod kit;
@@ -10,7 +10,7 @@ use std::{env, fs};
 
 use tests::process;
 
-const PAGE: &str = include_str!("../../../../docs/consistency.md");
+const PAGE: &str = include_str!("../../../../docs/concepts/consistency.md");
 const ROWS: &str = include_str!("rows.txt");
 
 /// The commands that a text prints, without the program's name.

@@ -1,4 +1,4 @@
-//! Events out: webhooks, the stream of events, and the audit log by syslog. See `docs/events.md`.
+//! Events out: webhooks, the stream of events, and the audit log by syslog. See `docs/reference/events.md`.
 //!
 //! Events have no store of their own. Pushes, deletes and verdicts are read from the records, so they reach every site that
 //! holds the project (`from_records`). All others are entries of this site's audit log (`from_audit`). `reader` merges

@@ -1,6 +1,6 @@
 //! Governed kinds: things that administrators list, create, change and delete. Here, a kind is one file that implements
 //! [`GovernedResource`], and its entry in the list below. Its routes, commands, section of `apply` and reference pages
-//! follow from that; see `docs/extending.md`. No state.
+//! follow from that; see `docs/internals/extending.md`. No state.
 // A kind that is missing from the list is dead code.
 #![deny(dead_code)]
 
