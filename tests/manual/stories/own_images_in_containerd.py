@@ -4,6 +4,7 @@ import tomllib
 
 from kit import daemons, images, nodes
 from kit.nodes import ADMIN, PASSWORD
+from kit.pages import read_pages
 from kit.world import World, story
 
 PAGE = "docs/how-to/own-images-in-containerd.md"
@@ -15,7 +16,7 @@ SITE = "node.shop-7.example.org"
 def https_and_plain(world: World) -> None:
     node, worker = world.machine(HOST, SITE, address="10.0.2.5"), world.machine("worker")
     nodes.serve(node, '[http]\nlisten = "0.0.0.0:5000"\nplain = true\n')
-    daemons.containerd(worker, world.page.file("config_path"))
+    daemons.containerd(worker, read_pages()["docs/how-to/proxy-cache.md"].file("config_path"))
     image, name = images.push(node, "shop/till:1.3"), "10.0.2.5:5000/shop/till:1.3"
     daemons.pull_for_pod(worker, name, ADMIN).has("HTTP response to HTTPS client")
     worker.type("--server http://", fill={"--own-images": ""}, code=3).has("--own-images")

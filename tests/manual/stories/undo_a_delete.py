@@ -1,7 +1,10 @@
 """Deleted images and projects come back from a site's hold."""
 
+import json
+
 from kit import images, nodes
 from kit.machine import Machine
+from kit.nodes import ADMIN
 from kit.world import World, story
 
 PAGE = "docs/how-to/undo-a-delete.md"
@@ -55,3 +58,20 @@ def unseen_push(world: World) -> None:
     images.pull(plant, "shop/till:1.4", image)
     first.type("project discard", fill=deleted, confirm=True)
     first.run("portolan status").lacks("unseen")
+
+
+@story(PAGE)
+def multi_platform(world: World) -> None:
+    box = nodes.serve(world.machine("box"))
+    image = images.push(box, "shop/till:1.4")
+    index, kind = json.loads((image.layout / "index.json").read_text()), f"{images.OCI}.index.v1+json"
+    box.write("index", json.dumps(index | {"mediaType": kind}))
+    box.run(f"curl -fsS -u {ADMIN} -T index -H 'Content-Type: {kind}' {nodes.LOCAL}/v2/shop/till/manifests/1.4")
+    box.run("portolan artifact delete shop/till:1.4 --yes")
+    box.eventually(f"portolan audit list --operation delete | grep {image.digest}")
+    box.type("undelete shop/till:1.4")
+    images.pull(box, "shop/till:1.4", image)
+    box.run("portolan artifact delete shop/till:1.4 --yes")
+    box.type("undelete shop/till@", fill={"sha256:…": image.digest})
+    box.type("undelete shop/till:1.4")
+    images.pull(box, "shop/till:1.4", image)

@@ -1,9 +1,7 @@
-"""A maintainer deletes an image; the page finds him and brings it back."""
-
-import json
+"""A maintainer deletes an image; the page finds him."""
 
 from kit import images, nodes
-from kit.nodes import ADMIN, PASSWORD
+from kit.nodes import PASSWORD
 from kit.world import World, story
 
 PAGE = "docs/how-to/who-deleted-it.md"
@@ -30,24 +28,7 @@ def find_and_restore(world: World) -> None:
     first.type("--project shop").has("bob", "shop/till").lacks("shop/scale")
     first.type("--by bob").has("shop/till")
     first.type("--site shop-2").has("shop/scale")
-    first.type("portolan undelete")
+    first.run("portolan undelete shop/till:1.4")
     images.pull(first, "shop/till:1.4", image)
     first.type("member edit")
     first.run(delete, password=PASSWORD, code=4)
-
-
-@story(PAGE)
-def multi_platform(world: World) -> None:
-    box = nodes.serve(world.machine("box"))
-    image = images.push(box, "shop/till:1.4")
-    index, kind = json.loads((image.layout / "index.json").read_text()), f"{images.OCI}.index.v1+json"
-    box.write("index", json.dumps(index | {"mediaType": kind}))
-    box.run(f"curl -fsS -u {ADMIN} -T index -H 'Content-Type: {kind}' {nodes.LOCAL}/v2/shop/till/manifests/1.4")
-    box.run("portolan artifact delete shop/till:1.4 --yes")
-    box.eventually(f"portolan audit list --operation delete | grep {image.digest}")
-    box.type("undelete shop/till:1.4")
-    images.pull(box, "shop/till:1.4", image)
-    box.run("portolan artifact delete shop/till:1.4 --yes")
-    box.type("undelete shop/till@", fill={"sha256:…": image.digest})
-    box.type("undelete shop/till:1.4")
-    images.pull(box, "shop/till:1.4", image)
