@@ -8,6 +8,7 @@ from kit.world import World
 
 PASSWORD = "Anchor-4711-chain"
 ADMIN = f"admin:{PASSWORD}"
+FIRST_PASSWORD = r"(?m)^ *password:? +(\S+)\s"
 LOCAL = "127.0.0.1:5000"
 READY = "Portolan is "
 REFUSED = 22

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[3]
-PAGES = ("README.md", "docs/how-to/**/*.md")
+PAGES = ("README.md", "docs/tutorial.md", "docs/how-to/**/*.md")
 SHELLS = ("sh", "bash", "shell")
 FENCE = re.compile(r"^ *(`{3,}|~{3,}) *(\w*)[^\n]*\n(.*?)^ *\1 *$", re.MULTILINE | re.DOTALL)
 

@@ -1,0 +1,31 @@
+"""Two sites on one machine, a policy, and a pull after the first site has stopped."""
+
+from kit import daemons, images, nodes
+from kit.world import World, story
+
+
+@story("docs/tutorial.md")
+def pull_while_cut_off(world: World) -> None:
+    box = world.machine("box")
+    daemons.docker(box)
+    # Larger than the blobs that come with a manifest.
+    image = images.load(box, "docker", "alpine:latest", size=200_000)
+    first = box.start(world.page.command("7420 portolan serve"))
+    password = first.prints(nodes.FIRST_PASSWORD)
+    box.type_block("docker login", password=password).has("Login Succeeded", "Pushed")
+
+    box.type("mesh invite")
+    box.type("mesh join")
+    box.start(world.page.command("serve --data store")).prints(nodes.READY)
+    nodes.linked(box, "store")
+    box.eventually("curl -fsS 127.0.0.1:5001/v2/library/alpine/tags/list | grep latest")
+    box.type("mesh sites").has("store", "online")
+    box.type("mesh image").has("fetched at the first pull")
+
+    box.type_block("create stores").has("1/1")
+    first.stop()
+    box.type("docker rmi").has("Deleted")
+    box.type("docker pull 127.0.0.1:5001").has("Pull complete")
+    box.run("docker images --no-trunc").has(image.id)
+    box.eventually("portolan status --data store | grep offline")
+    box.type("status --data store").has("is offline")
