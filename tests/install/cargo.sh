@@ -2,7 +2,7 @@
 source "$REPO/tests/install/lib.sh"
 
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
-from_clone=$(block README.md 'cargo install' | grep ^cargo)
+from_clone=$(block deploy/README.md 'cargo install' | grep ^cargo)
 CARGO_INSTALL_ROOT=$PWD/clone env -C "$REPO" sh -ec "$from_clone --debug"
 cargo install --locked --git "file://$REPO" portolan --debug --root url
 for root in clone url; do

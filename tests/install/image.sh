@@ -1,4 +1,4 @@
-# The image in a real Docker engine: as README prints it, and pulled from a node.
+# The image in a real Docker engine: as deploy/README.md prints it, and pulled from a node.
 source "$REPO/tests/install/lib.sh"
 
 start_docker

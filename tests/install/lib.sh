@@ -71,16 +71,16 @@ block() {
         inside = /^```sh/; text = ""; next } { text = text $0 "\n" } END { exit !found }' "$REPO/$1"
 }
 
-# way NAME N: the Nth command in that row of README's table.
-way() { grep "^| $1" "$REPO/README.md" | cut -d'`' -f$(($2 * 2)); }
+# way NAME N: the Nth command in that row of the table in deploy/README.md.
+way() { grep "^| $1" "$REPO/deploy/README.md" | cut -d'`' -f$(($2 * 2)); }
 
-# first_pull LOG START WAY: README's log-in, push and pull, with the password that the node printed.
+# first_pull LOG START WAY: the tutorial's log-in, push and pull, with the password that the node printed.
 first_pull() {
     local commands
     eventually password_in "$1"
     ready
     tar -c -C "$REPO" LICENSE | docker import - alpine
-    commands=$(block README.md 'docker login' | sed '/^docker login/s/$/ --password-stdin/
+    commands=$(block docs/tutorial.md 'docker login' | sed '/^docker login/s/$/ --password-stdin/
         /^docker pull/i docker rmi alpine 127.0.0.1:5000/library/alpine')
     password_in "$1" | bash -ec "$commands"
     echo "measured: $((SECONDS - $2)) s from nothing to the first docker pull, by $3"

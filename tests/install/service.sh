@@ -29,7 +29,7 @@ only_data_is_left() {
 declare -A install=([deb]=$(way Debian 1) [rpm]="$(way Fedora 1) --nodeps --replacepkgs")
 declare -A remove=([deb]='dpkg -P portolan' [rpm]='rpm -e portolan')
 
-# README's way.
+# The way of deploy/README.md.
 start=$SECONDS
 inside "${install[deb]}"
 inside "cd /tmp; echo \$\$ >pid; exec $(way Debian 2)" >serve.log 2>&1 &
