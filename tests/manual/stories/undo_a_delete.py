@@ -73,5 +73,5 @@ def multi_platform(world: World) -> None:
     images.pull(box, "shop/till:1.4", image)
     box.run("portolan artifact delete shop/till:1.4 --yes")
     box.type("undelete shop/till@", fill={"sha256:…": image.digest})
-    box.type("undelete shop/till:1.4")
+    box.type("portolan undelete shop/till:1.4")
     images.pull(box, "shop/till:1.4", image)
