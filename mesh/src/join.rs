@@ -1,9 +1,9 @@
-//! How a newcomer becomes a site: one bounded exchange on [`Lane::Join`](crate::link::Lane::Join). No state.
+//! How a newcomer becomes a site: one bounded exchange on [`Lane::Join`](crate::link::Lane::Join).
 //!
-//! The newcomer shows the secret of its invitation, to a node whose key the invitation names and TLS has proven. What it
-//! gets is the chain of grants that lets it in; it believes that by the root key the invitation names. With it comes word of
-//! some other sites ([`FallbackSites`]): of forty newcomers the site that let them in can't be everyone's neighbour.
-//! Records follow once it is a peer.
+//! The newcomer shows the secret of its invitation, to a node whose key the invitation names and TLS has proven. What
+//! it gets is the chain of grants that lets it in; it believes that by the root key the invitation names. With it comes
+//! word of some other sites ([`FallbackSites`]): of forty newcomers the site that let them in can't be everyone's
+//! neighbour. Records follow once it is a peer.
 
 use std::sync::Arc;
 
@@ -131,9 +131,6 @@ pub enum MeshJoinError {
 
 /// Asks to be let in, and believes the answer only as far as the root key proves it: the chain, and what is said of others.
 /// `me` is the newcomer's own key.
-///
-/// # Errors
-/// [`MeshJoinError`].
 pub async fn ask(
     link: &Link,
     secret: InvitationSecret,
@@ -234,9 +231,6 @@ impl Reply {
     }
 
     /// Says no, and ends the exchange.
-    ///
-    /// # Errors
-    /// [`StreamError`].
     pub async fn refuse(mut self, refusal: JoinRefusal) -> Result<(), StreamError> {
         // A node of the first level can't decode this reason.
         let is_unknown = self.reads == FormatLevel::FIRST && matches!(refusal, JoinRefusal::TooOld(_));

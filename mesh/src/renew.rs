@@ -1,8 +1,8 @@
-//! How a site gets its next grant: one bounded exchange with an authority. No state.
+//! How a site gets its next grant: one bounded exchange with an authority.
 //!
-//! It goes over any link between the two: one for services while the old grant holds, and the one a lapsed site is received
-//! on to do just this. The site says which grant it writes by; who it is, TLS has proven. It gets a chain of grants, and
-//! believes it as a newcomer does.
+//! It goes over any link between the two: one for services while the old grant holds, and the one a lapsed site is
+//! received on to do just this. The site says which grant it writes by; who it is, TLS has proven. It gets a chain of
+//! grants, and believes it as a newcomer does.
 
 use bytes::Bytes;
 use protocol::canonical;
@@ -30,9 +30,6 @@ pub enum RenewalError {
 }
 
 /// Asks for a grant that follows the present one. `me` is this node's own key.
-///
-/// # Errors
-/// [`RenewalError`].
 pub async fn ask(
     link: &Link,
     root: NodeKey,
@@ -50,9 +47,6 @@ pub async fn ask(
 }
 
 /// Which grant it is about.
-///
-/// # Errors
-/// [`RenewalError`].
 pub async fn hear(exchange: &mut Exchange) -> Result<RecordId, RenewalError> {
     exchange.recv.allow(256);
     let frame = exchange.recv.next_within(32).await?.unwrap_or_default();
@@ -61,9 +55,6 @@ pub async fn hear(exchange: &mut Exchange) -> Result<RecordId, RenewalError> {
 }
 
 /// Answers who asked; `None`: it gets no grant here.
-///
-/// # Errors
-/// [`StreamError`].
 pub async fn answer(exchange: Exchange, admission: Option<Admission>) -> Result<(), StreamError> {
     let Exchange { mut send, .. } = exchange;
     send.send(canonical::encode(&admission).into()).await?;

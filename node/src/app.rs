@@ -182,9 +182,6 @@ fn runtime() -> Result<tokio::runtime::Runtime, ServeError> {
 }
 
 /// Runs a node until it is told to stop.
-///
-/// # Errors
-/// [`ServeError`].
 pub fn serve(config: &Config, world: &World) -> Result<(), ServeError> {
     telemetry::logs::init(&config.log)?;
     let world = world_for(config, world);

@@ -20,9 +20,6 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 }
 
 /// Reads the one encoding; bytes left over are an error.
-///
-/// # Errors
-/// [`NotCanonical`].
 pub fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, NotCanonical> {
     let error = NotCanonical(std::any::type_name::<T>());
     let value = postcard::from_bytes(bytes).map_err(|_| error)?;
@@ -30,9 +27,6 @@ pub fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, NotCan
 }
 
 /// Reads the one encoding from the front of `bytes`, and returns the bytes after it.
-///
-/// # Errors
-/// [`NotCanonical`].
 pub fn take<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), NotCanonical> {
     let error = NotCanonical(std::any::type_name::<T>());
     let (value, rest) = postcard::take_from_bytes(bytes).map_err(|_| error)?;

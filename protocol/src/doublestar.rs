@@ -1,5 +1,5 @@
-//! Harbor's patterns for names and tags ("doublestar"): `*` and `?` within a component, `**` for any number of components,
-//! `[a-z]`, and `{a,b}`. No state.
+//! Harbor's patterns for names and tags ("doublestar"): `*` and `?` within a component, `**` for any number of
+//! components, `[a-z]`, and `{a,b}`.
 
 /// The most characters of a pattern, and the most alternatives that its braces may give.
 const MAX_LENGTH: usize = 8192;

@@ -1,5 +1,5 @@
-//! Patterns with stars only, as the records of gates, policies and grants hold them. Every released version evaluates these
-//! alike, so the rest of the [`Doublestar`] syntax is expanded into them on input. No state.
+//! Patterns with stars only, as the records of gates, policies and grants hold them. Every released version evaluates
+//! these alike, so the rest of the [`Doublestar`] syntax is expanded into them on input.
 
 use crate::doublestar::Doublestar;
 

@@ -1,4 +1,4 @@
-//! What a gate objects to in an image: a function of the gate's rules, the facts and the time. No state.
+//! What a gate objects to in an image: a function of the gate's rules, the facts and the time.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Which images of a repository stay, and why: a function of the rules, the images, their pulls and the time. No state.
+//! Which images of a repository stay, and why: a function of the rules, the images, their pulls and the time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The repositories and tags that a retention rule or an immutability rule is about, parsed. No state.
+//! The repositories and tags that a retention rule or an immutability rule is about, parsed.
 
 use std::collections::BTreeSet;
 

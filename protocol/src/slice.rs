@@ -174,9 +174,6 @@ impl SliceVerifier {
 
     /// Takes the next piece, nodes first; says where in the blob its group lies, and where in the piece it begins. After
     /// an error nothing more is to be taken.
-    ///
-    /// # Errors
-    /// [`BadPiece`].
     pub fn take(&mut self, piece: &[u8]) -> Result<(u64, usize), BadPiece> {
         let (nodes, group) = self.due().ok_or(BadPiece::Surplus)?;
         if piece.len() != nodes + group {

@@ -1,4 +1,4 @@
-//! The search for a blob's traces at a node that must know nothing of it. No state.
+//! The search for a blob's traces at a node that must know nothing of it.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -211,9 +211,6 @@ impl<'a> Parts<'a> {
 }
 
 /// The node key a certificate proves for whoever holds its TLS key.
-///
-/// # Errors
-/// [`NotProven`].
 pub fn node_key(certificate: &[u8]) -> Result<NodeKey, NotProven> {
     if certificate.len() > MAX_CERTIFICATE {
         return Err(NotProven::TooLarge);

@@ -145,9 +145,6 @@ struct Refused {
 
 impl Endpoint {
     /// Opens the socket and begins to accept.
-    ///
-    /// # Errors
-    /// [`EndpointError`].
     pub fn open(
         config: EndpointConfig,
         secret: &NodeSecret,
@@ -223,9 +220,6 @@ impl Endpoint {
 
     /// Goes to a peer and is let in there. All addresses are tried, one [`STAGGER`] after the other, those of TCP after
     /// [`TCP_AFTER`]; the first at which that very node answers counts. Takes [`HELLO_TIME`] at most, besides the wait for a place among [`MAX_DIALS`].
-    ///
-    /// # Errors
-    /// [`HelloError`].
     pub async fn dial(&self, peer: NodeKey, addresses: &[PeerAddress], lane: Lane) -> Result<AdmittedPeer, HelloError> {
         let _dial = self.inner.dials.acquire().await.map_err(|_| HelloError::Busy)?;
         let mut late = self.inner.setting.clock.sleep(HELLO_TIME);

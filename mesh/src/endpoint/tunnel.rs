@@ -1,4 +1,4 @@
-//! TCP connections to peers: direct, or through a tunnel that the node provides, such as an HTTP proxy's. No state.
+//! TCP connections to peers: direct, or through a tunnel that the node provides, such as an HTTP proxy's.
 
 use std::io;
 use std::net::SocketAddr;

@@ -123,9 +123,6 @@ pub struct PeerBlobStream {
 }
 
 /// Asks for a part of a blob. A site of 0.3.0 is asked for a stored blob, whatever the terms say.
-///
-/// # Errors
-/// [`PeerBlobError`].
 pub async fn ask(link: &Link, request: &PeerBlobRequest) -> Result<PeerBlobAnswer, PeerBlobError> {
     let PeerBlobRequest { scope, digest, size, root, offset, length, ref terms } = *request;
     let terms = (link.version() >= SWARM_VERSION).then_some(terms);
@@ -195,9 +192,6 @@ impl PeerBlobStream {
 
     /// The next piece; `None` when all are there, or all that have reached the peer. After an error no more is to be asked.
     /// It may be dropped while it waits.
-    ///
-    /// # Errors
-    /// [`PeerBlobError`].
     pub async fn next(&mut self) -> Result<Option<Piece>, PeerBlobError> {
         let Self { link, recv, slice, due, offer } = self;
         let group = usize::try_from(due.end.saturating_sub(due.start)).unwrap_or(GROUP).min(GROUP);
@@ -223,9 +217,6 @@ impl PeerBlobStream {
 }
 
 /// Which of these blobs a peer has whole for a scope, in their order.
-///
-/// # Errors
-/// [`PeerBlobError`].
 pub async fn have(link: &Link, scope: &ScopeId, digests: &[Digest]) -> Result<Vec<bool>, PeerBlobError> {
     if digests.is_empty() || digests.len() > MAX_ASKED {
         return Err(PeerBlobError::Unaskable);

@@ -179,9 +179,6 @@ impl Link {
     }
 
     /// Begins an exchange. Waits while the peer allows no more of them; give up by dropping the future.
-    ///
-    /// # Errors
-    /// [`StreamError`].
     pub async fn open(&self, head: &[u8]) -> Result<(Send, Recv), StreamError> {
         if head.len() > MAX_HEAD {
             return Err(StreamError::Unsendable);

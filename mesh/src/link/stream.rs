@@ -50,9 +50,6 @@ impl Send {
 
     /// Sends a frame; waits while the peer takes nothing, up to [`STALL_TIME`]. A call that is given up half-way breaks
     /// the stream.
-    ///
-    /// # Errors
-    /// [`StreamError`].
     pub async fn send(&mut self, frame: Bytes) -> Result<(), StreamError> {
         let most = self.terms.lane.max_frame();
         let header = frame::header(frame.len()).filter(|_| frame.len() <= most).ok_or(StreamError::Unsendable)?;
@@ -95,9 +92,6 @@ impl Send {
     }
 
     /// Says that this was all. It need not have arrived when this returns.
-    ///
-    /// # Errors
-    /// [`StreamError`].
     pub async fn finish(mut self) -> Result<(), StreamError> {
         if self.mute {
             return Err(StreamError::Unsendable);
@@ -174,9 +168,6 @@ impl Recv {
     }
 
     /// As [`Recv::next`], for a frame of at most so many bytes.
-    ///
-    /// # Errors
-    /// [`StreamError`].
     pub async fn next_within(&mut self, most: usize) -> Result<Option<Bytes>, StreamError> {
         if let Some(bad) = self.bad {
             return Err(bad);

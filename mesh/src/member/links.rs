@@ -117,9 +117,6 @@ impl MeshMember {
     ///
     /// Whoever wants one while it is dialled waits for the same: a site keeps few links to a peer, and closes the oldest
     /// for one more, whatever is under way on it.
-    ///
-    /// # Errors
-    /// [`HelloError`].
     pub async fn link(&self, peer: NodeKey) -> Result<Link, HelloError> {
         if let Some(link) = self.known_link(peer) {
             return Ok(link);
@@ -213,9 +210,6 @@ impl MeshMember {
 
     /// A link for one question that is not worth any disturbance: an open one, or a new one that closes when it is dropped.
     /// It uses up no introduction, and is not dialled while it would push another link out of its place.
-    ///
-    /// # Errors
-    /// [`HelloError`].
     pub async fn link_for_question(&self, peer: NodeKey) -> Result<Link, HelloError> {
         let (control, way) = self.ask(|reply| Command::Way(peer, reply)).await.ok_or(HelloError::Busy)?;
         if let Some(link) = control.or_else(|| self.links.peek(&peer)) {

@@ -460,9 +460,6 @@ impl MeshMember {
 
     /// A link over which a peer may give this site a new grant: any other one while its grant holds, and one for nothing
     /// else when it has lapsed. Who asks closes it.
-    ///
-    /// # Errors
-    /// [`HelloError`].
     pub async fn link_to_renew(&self, peer: NodeKey) -> Result<Link, HelloError> {
         match self.link(peer).await {
             // A lapsed site is received on this lane alone.

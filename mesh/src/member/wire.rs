@@ -1,4 +1,4 @@
-//! What the machines say to each other on a control link: heads of streams, and what a frame in them is. No state.
+//! What the machines say to each other on a control link: heads of streams, and what a frame in them is.
 //!
 //! Each side opens three streams for what it says in passing, so that records that come too fast can wait ([`CAST`])
 //! without holding up who is there ([`TALK`]) or what is urgent ([`URGENT`]); and one stream for each reconciliation

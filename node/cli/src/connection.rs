@@ -163,41 +163,26 @@ impl Connection {
     }
 
     /// Asks for something.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
         decode(&self.accepted(Method::GET, path, Bytes::new(), SHORT)?)
     }
 
     /// Has something done that answers with what it did.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(super) fn post<T: DeserializeOwned>(&self, path: &str, within: Duration) -> Result<T, Failure> {
         decode(&self.accepted(Method::POST, path, Bytes::new(), within)?)
     }
 
     /// Sends a JSON document.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(super) fn send(&self, path: &str, document: &Value) -> Result<(), Failure> {
         self.accepted(Method::POST, path, document.to_string().into(), SHORT).map(drop)
     }
 
     /// Has something done that answers with nothing.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(super) fn post_empty(&self, path: &str) -> Result<(), Failure> {
         self.accepted(Method::POST, path, Bytes::new(), SHORT).map(drop)
     }
 
     /// Sends a JSON document and reads what came of it.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(super) fn send_for<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -208,17 +193,11 @@ impl Connection {
     }
 
     /// Every item of a list, page by page.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(super) fn list(&self, path: &str) -> Result<Vec<Value>, Failure> {
         self.list_of(path)
     }
 
     /// The same, with no more of each item than `T` has: for lists of any length.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(super) fn list_of<T: DeserializeOwned + PartialEq>(&self, path: &str) -> Result<Vec<T>, Failure> {
         let joint = if path.contains('?') { '&' } else { '?' };
         let mut all: Vec<T> = Vec::new();
@@ -238,33 +217,21 @@ impl Connection {
     }
 
     /// Changes something by a JSON document.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(super) fn put(&self, path: &str, document: &Value) -> Result<(), Failure> {
         self.accepted(Method::PUT, path, document.to_string().into(), SHORT).map(drop)
     }
 
     /// Changes a part of something by a JSON document and reads what came of it.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(super) fn patch_for<T: DeserializeOwned>(&self, path: &str, document: &Value) -> Result<T, Failure> {
         decode(&self.accepted(Method::PATCH, path, document.to_string().into(), SHORT)?)
     }
 
     /// Deletes something.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(super) fn delete(&self, path: &str) -> Result<(), Failure> {
         self.accepted(Method::DELETE, path, Bytes::new(), SHORT).map(drop)
     }
 
     /// Deletes an account or a membership; gives back the robots it made, which go on working.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(super) fn delete_maker(&self, path: &str) -> Result<Vec<String>, Failure> {
         let body = self.accepted(Method::DELETE, path, Bytes::new(), SHORT)?;
         // Older nodes answer with an empty body.

@@ -246,9 +246,6 @@ fn copy(node: &Connection, from: &str, to: &str) -> Result<(), Failure> {
 }
 
 /// The tags of a repository.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn list_tags(session: &mut Session<'_>, name: &str) -> Result<Exit, Failure> {
     let node = session.connection()?;
     let (tags, whole) = tags(&node, name)?;
@@ -312,9 +309,6 @@ fn names(node: &Connection, name: &str) -> Result<Vec<String>, Failure> {
 }
 
 /// Makes a tag for an artifact.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn add_tag(session: &mut Session<'_>, name: &str, tag: &str) -> Result<Exit, Failure> {
     let request = TagReq { name: Some(tag.into()), ..TagReq::default() };
     session.connection()?.send(&format!("{}/tags", artifact(name)?), &request_body(&request))?;
@@ -322,9 +316,6 @@ pub(super) fn add_tag(session: &mut Session<'_>, name: &str, tag: &str) -> Resul
 }
 
 /// Deletes a tag; what it named stays.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn delete_tag(session: &mut Session<'_>, name: &str) -> Result<Exit, Failure> {
     let (of, tag) = image(name)?;
     if of.contains('@') || tag.contains(':') {
@@ -337,9 +328,6 @@ pub(super) fn delete_tag(session: &mut Session<'_>, name: &str) -> Result<Exit, 
 }
 
 /// `portolan search`.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn search(session: &mut Session<'_>, word: &str) -> Result<Exit, Failure> {
     let found = session.connection()?.read::<SearchResult>(&format!("{API}/search?q={}", segment(word)))?;
     let tables = [listing(&FOUND_PROJECTS, &found.project), listing(&FOUND_REPOSITORIES, &found.repository)];
@@ -347,9 +335,6 @@ pub(super) fn search(session: &mut Session<'_>, word: &str) -> Result<Exit, Fail
 }
 
 /// `portolan statistics`.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn statistics(session: &mut Session<'_>) -> Result<Exit, Failure> {
     let found = session.connection()?.read::<Statistic>(&format!("{API}/statistics"))?;
     session.show(&found.json)

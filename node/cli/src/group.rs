@@ -170,9 +170,6 @@ fn request(name: &str, kind: i64) -> Value {
 }
 
 /// Makes a group. Without a source, its members are kept here.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn create(
     node: &Connection,
     name: &str,
@@ -189,17 +186,11 @@ fn members_path(id: i64) -> String {
 }
 
 /// Who is in a group, by name.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn members(node: &Connection, id: i64) -> Result<Vec<String>, Failure> {
     Ok(node.read::<GroupMembers>(&members_path(id))?.typed.usernames)
 }
 
 /// Says who is in a group.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn set_members(node: &Connection, id: i64, names: &[String]) -> Result<(), Failure> {
     node.put(&members_path(id), &request_body(&GroupMembers { usernames: names.to_vec(), from_source: Vec::new() }))
 }

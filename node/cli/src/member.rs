@@ -161,9 +161,6 @@ fn members_path(of: &str) -> String {
 }
 
 /// The members of a project.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn list(node: &Connection, of: &str) -> Result<Vec<Value>, Failure> {
     node.list(&members_path(of))
 }
@@ -177,9 +174,6 @@ fn find(node: &Connection, of: &str, name: &str, group: bool) -> Result<ProjectM
 }
 
 /// Makes somebody a member.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn add(node: &Connection, of: &str, name: &str, group: bool, role: &str) -> Result<(), Failure> {
     let mut request = ProjectMember { role_id: Some(role_id(node, role)?), ..ProjectMember::default() };
     if group {
@@ -192,9 +186,6 @@ pub(super) fn add(node: &Connection, of: &str, name: &str, group: bool, role: &s
 }
 
 /// Gives somebody this role, member or not.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn put(node: &Connection, of: &str, name: &str, group: bool, role: &str) -> Result<(), Failure> {
     match find(node, of, name, group) {
         Ok(member) => set_role(node, of, &member, role),
@@ -209,9 +200,6 @@ fn set_role(node: &Connection, of: &str, member: &ProjectMemberEntity, role: &st
 }
 
 /// Takes a member out, by name.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn remove_named(node: &Connection, of: &str, name: &str, group: bool) -> Result<(), Failure> {
     remove(node, of, &find(node, of, name, group)?).map(drop)
 }
@@ -225,9 +213,6 @@ fn grants_path(of: &str) -> String {
 }
 
 /// The rights over single repositories of a project.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn list_grants(node: &Connection, of: &str) -> Result<Vec<Value>, Failure> {
     node.list(&grants_path(of))
 }
@@ -252,9 +237,6 @@ pub(super) fn find_grant(
 }
 
 /// Gives somebody a right over some repositories.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn grant(
     node: &Connection,
     of: &str,
@@ -273,9 +255,6 @@ pub(super) fn grant(
 }
 
 /// Takes such a right back.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn revoke(node: &Connection, of: &str, grant: &Grant) -> Result<(), Failure> {
     node.delete(&format!("{}/{}", grants_path(of), grant.id))
 }

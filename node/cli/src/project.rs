@@ -344,9 +344,6 @@ fn document(metadata: &Value) -> Value {
 }
 
 /// Makes a project.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn create(node: &Connection, name: &str, metadata: &Value, limit: Option<i64>) -> Result<(), Failure> {
     let mut document = document(metadata);
     document["project_name"] = json!(name);
@@ -357,9 +354,6 @@ pub(super) fn create(node: &Connection, name: &str, metadata: &Value, limit: Opt
 }
 
 /// Sets what is named; the rest stays.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn edit(node: &Connection, name: &str, metadata: &Value) -> Result<(), Failure> {
     node.put(&path(name), &document(metadata))
 }

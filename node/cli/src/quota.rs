@@ -62,9 +62,6 @@ impl OfProject {
 }
 
 /// The quota of a project.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn find(node: &Connection, name: &str) -> Result<Value, Failure> {
     let id = number(&node.get::<Value>(&project(name))?, "/project_id")?;
     let quotas = node.list(&format!("{API}/quotas?reference=project&reference_id={id}"))?;
@@ -73,9 +70,6 @@ pub(super) fn find(node: &Connection, name: &str) -> Result<Value, Failure> {
 }
 
 /// Changes what a project may hold; -1 is without end.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn set(node: &Connection, name: &str, limit: i64) -> Result<(), Failure> {
     let id = number(&find(node, name)?, "/id")?;
     node.put(&format!("{API}/quotas/{id}"), &json!({ "hard": { "storage": limit } }))

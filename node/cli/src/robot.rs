@@ -312,9 +312,6 @@ pub(super) fn path(id: i64) -> String {
 }
 
 /// The robots of a project.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn of_project(node: &Connection, project: &str) -> Result<Vec<Value>, Failure> {
     Ok(list(node, Some(project))?.into_iter().map(|robot| robot.json).collect())
 }
@@ -348,17 +345,11 @@ pub(super) fn find(node: &Connection, name: &str) -> Result<Received<RobotAccoun
 }
 
 /// Makes a robot; answers with its secret.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn create(node: &Connection, document: &Value) -> Result<Value, Failure> {
     node.send_for(&format!("{API}/robots"), document, SHORT)
 }
 
 /// Changes a robot. The interface wants it whole.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn change(node: &Connection, robot: &Value, changes: &Value) -> Result<(), Failure> {
     let mut document = robot.clone();
     if let Some(changes) = changes.as_object() {

@@ -312,34 +312,22 @@ pub(super) fn find(node: &Connection, name: &str) -> Result<i64, Failure> {
 }
 
 /// Makes an account an administrator, or no longer one.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn set_admin(node: &Connection, id: i64, admin: bool) -> Result<(), Failure> {
     let request = UserSysAdminFlag { sysadmin_flag: Some(admin), ..UserSysAdminFlag::default() };
     node.put(&format!("{}/sysadmin", path(id)), &request_body(&request))
 }
 
 /// Keeps an account from logging in, or no longer.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn set_disabled(node: &Connection, id: i64, disabled: bool) -> Result<(), Failure> {
     node.put(&format!("{API}/mesh/users/{id}/disabled"), &request_body(&UserDisabledFlag { disabled }))
 }
 
 /// Sets whether a user's pulls do not count as a use of the image.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn set_ignore_pulls(node: &Connection, id: i64, ignore_pulls: bool) -> Result<(), Failure> {
     node.put(&path(id), &request_body(&UserProfile { ignore_pulls: Some(ignore_pulls), ..UserProfile::default() }))
 }
 
 /// Says at which sites a person logs in.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn set_login_at(node: &Connection, id: i64, sites: &Value) -> Result<(), Failure> {
     node.put(&format!("{API}/mesh/users/{id}/login_at"), &json!({ "login_at": sites }))
 }

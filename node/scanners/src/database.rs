@@ -130,9 +130,6 @@ impl TrivyDatabase {
     }
 
     /// Unpacks a layer into at most `room` bytes.
-    ///
-    /// # Errors
-    /// [`TrivyError`].
     pub async fn unpack(
         folder: &ScannerFolder,
         kind: DatabaseKind,

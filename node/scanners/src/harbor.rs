@@ -1,4 +1,4 @@
-//! Harbor's vulnerability report, which its API shows and its scanner adapters send. No state.
+//! Harbor's vulnerability report, which its API shows and its scanner adapters send.
 
 use protocol::record::governed::Severity;
 use protocol::{Digest, Timestamp};
@@ -75,9 +75,6 @@ impl ScanReport {
     }
 
     /// Reads Harbor's report, version 1.0 or 1.1. It does not say how old the database is.
-    ///
-    /// # Errors
-    /// [`ReportError`].
     pub fn from_harbor(bytes: &[u8]) -> Result<Self, ReportError> {
         let Report { generated_at, scanner, vulnerabilities } = serde_json::from_slice(bytes)?;
         Ok(Self {

@@ -1,4 +1,4 @@
-//! The result of a scan, whichever scanner made it. No state.
+//! The result of a scan, whichever scanner made it.
 
 use protocol::Timestamp;
 use protocol::record::governed::{Finding, ScanGap, Severity};

@@ -1,4 +1,4 @@
-//! Additions to Trivy's SBOM, so that `trivy sbom` finds later what `trivy image` would. No state.
+//! Additions to Trivy's SBOM, so that `trivy sbom` finds later what `trivy image` would.
 //!
 //! CycloneDX does not say which packages are from third parties, which release's advisories apply, or what Trivy
 //! skipped. So the SBOM gets properties that say it, and they are applied before each match.

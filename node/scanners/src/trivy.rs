@@ -145,9 +145,6 @@ impl Trivy {
 
     /// Lists the packages of an image in CycloneDX, under the name `image`. With a database it also returns the findings of
     /// `trivy image`; only then is the SBOM fit for [`Self::match_sbom`].
-    ///
-    /// # Errors
-    /// [`TrivyError`].
     pub async fn scan_image(
         &self,
         (layout, image): (ImageLayout, String),
@@ -193,9 +190,6 @@ impl Trivy {
     }
 
     /// Matches an SBOM against a database.
-    ///
-    /// # Errors
-    /// [`TrivyError`].
     pub async fn match_sbom(
         &self,
         sbom: Vec<u8>,
@@ -222,9 +216,6 @@ impl Trivy {
     }
 
     /// Checks that this Trivy can open a database.
-    ///
-    /// # Errors
-    /// [`TrivyError`].
     pub async fn try_database(&self, database: &TrivyDatabase, bounds: ProcessBounds) -> Result<(), TrivyError> {
         self.match_sbom(EMPTY_SBOM.into(), database, TrivyRun { bounds, log: &|_| {} }).await.map(drop)
     }

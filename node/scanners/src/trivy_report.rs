@@ -1,4 +1,4 @@
-//! Trivy's JSON report, alone and inside cosign's vuln predicate. No state.
+//! Trivy's JSON report, alone and inside cosign's vuln predicate.
 
 use std::collections::BTreeMap;
 

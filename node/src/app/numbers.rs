@@ -1,4 +1,4 @@
-//! Where the numbers of `/metrics` come from that are read when somebody asks for them. No state.
+//! Where the numbers of `/metrics` come from that are read when somebody asks for them.
 
 use std::future::Future as _;
 use std::sync::Arc;

@@ -5,9 +5,6 @@ use super::*;
 use storage::meta::redb::SnapshotFolder;
 
 /// Makes the index again, while no node runs: from the newest good snapshot, then from the blobs.
-///
-/// # Errors
-/// [`ServeError`].
 pub fn rebuild_index(config: &Config, world: &World) -> Result<String, ServeError> {
     start_over(config, world)?;
     runtime()?.block_on(async {

@@ -83,9 +83,6 @@ impl Door for Shut {
 
 /// Takes up an invitation, while no node runs; answers with what the site is called. `with_data`: what the node has comes
 /// along. `tell` hears what a person has to do meanwhile.
-///
-/// # Errors
-/// [`ServeError`].
 pub fn join_mesh(
     config: &Config,
     world: &World,

@@ -1,12 +1,13 @@
-//! Where a request comes from: the address of its client, and whether the client speaks HTTPS. No state.
+//! Where a request comes from: the address of its client, and whether the client speaks HTTPS.
 //!
 //! Behind a proxy both are what the proxy says, and this is the one place where that is judged: a [`Peer`] tells its
 //! address to nobody else, so nothing can be counted for a connection that is meant for a client.
 //!
-//! - That clients come by HTTPS is believed of everybody: it only sends passwords over a safer way. Nothing takes it back.
-//! - An address is believed of the proxies that `http.trusted_proxies` names, from the last one on backwards: what stands
-//!   left of the first address that is none of them, anybody may have written. `X-Forwarded-For` goes before `Forwarded`,
-//!   since most proxies write that one and hand on what a client put into the other.
+//! - That clients come by HTTPS is believed of everybody: it only sends passwords over a safer way. Nothing takes it
+//!   back.
+//! - An address is believed of the proxies that `http.trusted_proxies` names, from the last one on backwards: what
+//!   stands left of the first address that is none of them, anybody may have written. `X-Forwarded-For` goes before
+//!   `Forwarded`, since most proxies write that one and hand on what a client put into the other.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};

@@ -1,5 +1,5 @@
-//! Requests that another site hands on: they take the same way as any other, and nothing but the administration interface
-//! and deletes of manifests are open to them. No state.
+//! Requests that another site hands on: they take the same way as any other, and nothing but the administration
+//! interface and deletes of manifests are open to them.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;

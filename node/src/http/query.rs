@@ -28,9 +28,6 @@ pub struct Query<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
 
 impl<'a> Query<'a> {
     /// Reads what follows the `?` (or a form body, which has the same syntax).
-    ///
-    /// # Errors
-    /// [`QueryError`].
     pub fn parse(text: Option<&'a str>) -> Result<Self, QueryError> {
         let mut pairs = Vec::new();
         for pair in text.unwrap_or_default().split('&').filter(|p| !p.is_empty()) {

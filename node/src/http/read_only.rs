@@ -1,4 +1,4 @@
-//! Read-only mode: the one place that decides which requests are refused while the mesh is set read-only. No state.
+//! Read-only mode: the one place that decides which requests are refused while the mesh is set read-only.
 //!
 //! Every request that is no read is refused, unless its operation is listed here. Records from other sites are still
 //! taken: a site that has not heard of the mode yet may have answered 201.

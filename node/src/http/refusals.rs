@@ -1,7 +1,7 @@
-//! Which refusals the audit log tells of: those of requests that would have changed something. No state.
+//! Which refusals the audit log tells of: those of requests that would have changed something.
 //!
-//! A client that shows nothing and is asked to log in is not refused yet: that is how registry clients begin, and anyone
-//! could fill the log so. A wrong password is told as a failed log-in where it is found.
+//! A client that shows nothing and is asked to log in is not refused yet: that is how registry clients begin, and
+//! anyone could fill the log so. A wrong password is told as a failed log-in where it is found.
 
 use http::{Method, StatusCode};
 use serde_json::json;

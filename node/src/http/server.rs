@@ -138,9 +138,6 @@ struct Times {
 impl Server {
     /// Takes every address the configuration names, and `socket`, the operator's way in. With `http.names` or `http.acme` set,
     /// clients are shown `certificates`.
-    ///
-    /// # Errors
-    /// [`BindError`].
     pub async fn bind(
         http: &HttpConfig,
         limits: &LimitsConfig,
@@ -176,9 +173,6 @@ impl Server {
     }
 
     /// Also takes `socket`, the operator's way in.
-    ///
-    /// # Errors
-    /// [`BindError`].
     pub fn with_socket(mut self, socket: &Path) -> Result<Self, BindError> {
         self.listeners.push((Listener::Unix(operator_socket(socket)?), Intake::new(RESERVED, RESERVED)));
         self.bound.socket = Some(socket.to_owned());
@@ -186,9 +180,6 @@ impl Server {
     }
 
     /// Also listens for runtimes that do not say which registry they mean.
-    ///
-    /// # Errors
-    /// [`BindError`].
     pub async fn with_mirror(mut self, mirror: &MirrorConfig, limits: &LimitsConfig) -> Result<Self, BindError> {
         if let Some(address) = &mirror.listen {
             let (socket, local) = take(address).await?;

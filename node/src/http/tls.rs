@@ -72,9 +72,6 @@ struct Files {
 }
 
 /// The certificate in the files of `tls`, which must be usable now.
-///
-/// # Errors
-/// [`TlsError`].
 pub(super) fn files(tls: &TlsConfig, clock: Arc<dyn Clock>) -> Result<Arc<dyn CertificateSource>, TlsError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let seen = versions(tls);

@@ -1,4 +1,4 @@
-//! The room that the parts of a data directory take, except for blobs: the metadata counts those. No state.
+//! The room that the parts of a data directory take, except for blobs: the metadata counts those.
 
 use std::io;
 use std::path::Path;

@@ -88,9 +88,6 @@ pub enum IdentityError {
 }
 
 /// Opens who a data directory is, or makes it when nothing was signed yet: `signed` tells whether there is metadata.
-///
-/// # Errors
-/// [`IdentityError`].
 pub fn open(
     fs: &dyn FileSystem,
     data: &Path,
@@ -102,9 +99,6 @@ pub fn open(
 }
 
 /// The same, with the node's key in this file, if one is given: one that the machine unseals for the node alone.
-///
-/// # Errors
-/// [`IdentityError`].
 pub fn open_by(
     key: Option<&Path>,
     fs: &dyn FileSystem,
@@ -156,9 +150,6 @@ impl IdentityFiles {
     }
 
     /// The secret root key, if it is still on this machine.
-    ///
-    /// # Errors
-    /// [`IdentityError`].
     pub fn root(&self) -> Result<Option<NodeSecret>, IdentityError> {
         self.folder().key(ROOT)
     }
@@ -174,9 +165,6 @@ impl IdentityFiles {
     }
 
     /// By what this site vouches for its names to clients, as it was kept.
-    ///
-    /// # Errors
-    /// [`IdentityError`].
     pub fn ca(&self) -> Result<Option<Vec<u8>>, IdentityError> {
         self.folder().read(CA, |bytes| bytes_of(std::str::from_utf8(bytes).ok()?.strip_prefix(CA_HEADING)?.trim_end()))
     }
@@ -252,9 +240,6 @@ pub fn newcomer(
 }
 
 /// Makes the node a member of a mesh, durably, and notes where those are who let it in: lines of a key and addresses.
-///
-/// # Errors
-/// [`IdentityError`].
 pub fn join(
     fs: &dyn FileSystem,
     data: &Path,
@@ -289,9 +274,6 @@ pub fn key_file(data: &Path) -> PathBuf {
 }
 
 /// Another key for this node, kept beside the one it has: it may have to show it twice until it hears that it is let in.
-///
-/// # Errors
-/// [`IdentityError`].
 pub fn another_key(fs: &dyn FileSystem, data: &Path, entropy: &Arc<dyn Entropy>) -> Result<NodeSecret, IdentityError> {
     let folder = Folder { fs, data, entropy: &**entropy };
     folder.key(NEXT_NODE)?.map_or_else(|| folder.make_key(NEXT_NODE), Ok)
@@ -321,9 +303,6 @@ pub fn decide(
 }
 
 /// Who this node was decided to be and is not yet.
-///
-/// # Errors
-/// [`IdentityError`].
 pub fn decided(
     fs: &dyn FileSystem,
     data: &Path,

@@ -1,5 +1,5 @@
 //! Reading a whole blob again, to see whether it still is what its name says: a piece at a time, or at once when it is
-//! small. No state of its own.
+//! small.
 
 use std::io;
 

@@ -118,9 +118,6 @@ impl Scrub {
     }
 
     /// Checks one blob, and sets it aside if it is damaged.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub async fn check(mut self, digest: &Digest) -> Result<ScrubReport, StoreError> {
         if let Some(row) = self.store.meta().held(digest).await? {
             self.row(digest, &row).await?;

@@ -1,5 +1,5 @@
-//! Secrets this node has to know again, as they are kept in its metadata: sealed under a key that follows from the one it
-//! signs with. That key stands in a file beside the metadata, so a copy of the metadata alone gives nothing away. No state.
+//! Secrets this node has to know again, as they are kept in its metadata: sealed under a key that follows from the one
+//! it signs with. That key stands in a file beside the metadata, so a copy of the metadata alone gives nothing away.
 
 use std::fmt;
 

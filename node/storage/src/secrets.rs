@@ -79,35 +79,23 @@ impl SiteSecrets<'_> {
     }
 
     /// Stores or replaces a secret in a transaction of its own.
-    ///
-    /// # Errors
-    /// [`SiteSecretError`].
     pub async fn put(self, entropy: &dyn Entropy, slot: &SecretSlot, value: &[u8]) -> Result<(), SiteSecretError> {
         let write = self.seal(entropy, slot, value)?;
         Ok(self.0.put_locals(vec![write]).await?)
     }
 
     /// Reads a secret. `None`: the slot is empty, or its value was sealed with another binding or by another node.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn get(self, slot: &SecretSlot) -> Result<Option<Vec<u8>>, MetaError> {
         let sealed = self.0.local(slot.key.clone()).await?;
         Ok(sealed.and_then(|sealed| self.0.sealer().open(&slot.binding, &sealed)))
     }
 
     /// Removes a secret in a transaction of its own.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn remove(self, slot: &SecretSlot) -> Result<(), MetaError> {
         self.0.put_locals(vec![slot.removal()]).await
     }
 
     /// The names of the slots of a purpose that hold a secret.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn names(self, purpose: &'static str) -> Result<Vec<String>, MetaError> {
         Ok(self.0.locals(format!("{purpose}.")).await?.into_iter().map(|(name, _)| name).collect())
     }

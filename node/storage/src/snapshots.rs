@@ -55,9 +55,6 @@ impl Snapshots {
     }
 
     /// See [`RedbMeta::snapshot`].
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn take(&self, now: Timestamp) -> Result<(), MetaError> {
         let this = self.clone();
         let work = move || {
@@ -71,9 +68,6 @@ impl Snapshots {
     }
 
     /// Like [`Snapshots::take`], but reads no file if nothing was committed since a recent snapshot.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn take_if_needed(&self, now: Timestamp) -> Result<(), MetaError> {
         let (named, commits) = (self.newest_name(), *self.meta.commits().borrow());
         if let Some(last) = &mut *self.last()

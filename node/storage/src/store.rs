@@ -258,9 +258,6 @@ impl Store {
     }
 
     /// Room that is on its way back to the disk.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub async fn coming(&self) -> Result<Coming, StoreError> {
         let waiting = self.meta().waiting(self.clock.now(), LOOKED_AT).await?;
         let Trash { files, bytes, newest } = self.engines.blobs.in_trash().await?;
@@ -421,9 +418,6 @@ impl Store {
 
     /// Takes in a manifest that others published; `false` when nothing keeps it (any more). See
     /// [`MetaStore::receive_manifest`].
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub async fn receive(&self, publish: PublishManifest) -> Result<bool, StoreError> {
         let staged = self.engines.uploads.stage(publish.bytes.clone(), &publish.digest).await?;
         let digest = publish.digest;
@@ -438,9 +432,6 @@ impl Store {
 
     /// Makes bytes that are here a blob of another repository; `false` when they are gone, or the project they are for is. The caller
     /// knows by whose word they belong there.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub async fn link_held(
         &self,
         (repository, project): (&RepositoryName, Option<ScopeId>),
@@ -457,9 +448,6 @@ impl Store {
     /// Takes a damaged blob out of service: row first, so that nobody is served while the bytes move aside. `row` is
     /// what the damage was seen under. It is judged again under the digest's lock, so that a blob pushed again
     /// meanwhile stays; returns whether it was taken out.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub(crate) async fn quarantine(
         &self,
         digest: &Digest,
@@ -486,9 +474,6 @@ impl Store {
 
     /// Takes a blob out of service whose bytes a reader found missing, or of another length than its row says; returns
     /// whether it still was so.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub async fn take_out_if_not_whole(&self, digest: &Digest) -> Result<bool, StoreError> {
         let Some(row) = self.meta().held(digest).await? else { return Ok(false) };
         let act = Act { actor: "portolan".into(), at: self.now(), request: "read".into(), via: Default::default() };
@@ -501,9 +486,6 @@ impl Store {
 
     /// For a rebuild: brings bytes back from the trash that a row points at and that are not whole where they should
     /// be; what is there instead moves aside. Returns whether there were any in the trash, of the right length.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub(crate) async fn revive(&self, digest: &Digest, row: &BlobRow) -> Result<bool, StoreError> {
         let _lock = self.locks.lock(digest).await;
         self.engines.blobs.quarantine(digest).await?;
@@ -512,9 +494,6 @@ impl Store {
 
     /// Links bytes found on the disk, for a rebuild or a migration; `false` when they are not there or the project is not. Their
     /// digest was checked, and their name was listed, so it survives a power cut.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub async fn adopt(&self, link: LinkBlob) -> Result<bool, StoreError> {
         let _lock = self.locks.lock(&link.digest).await;
         if self.engines.blobs.open(&link.digest)?.is_none() {
@@ -524,9 +503,6 @@ impl Store {
     }
 
     /// Removes bytes no row points at; returns whether there were any.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub(crate) async fn remove_orphan(&self, digest: &Digest) -> Result<bool, StoreError> {
         let _lock = self.locks.lock(digest).await;
         if self.meta().held(digest).await?.is_some() {

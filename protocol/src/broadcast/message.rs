@@ -80,9 +80,6 @@ impl BroadcastMessage {
     }
 
     /// Reads what a neighbour sent.
-    ///
-    /// # Errors
-    /// [`NotAMessage`].
     pub fn decode(bytes: &[u8]) -> Result<Self, NotAMessage> {
         if bytes.len() > MAX_MESSAGE {
             return Err(NotAMessage);

@@ -71,9 +71,6 @@ impl<'a> Say<'a> {
 
 impl Ledger {
     /// Makes a project under a scope bound by a random `nonce`.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn create_project(
         &mut self,
         name: &ProjectName,
@@ -121,9 +118,6 @@ impl Ledger {
     }
 
     /// Changes who writes a project's tags, which begins an epoch.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn set_mode(
         &mut self,
         scope: ScopeId,
@@ -138,9 +132,6 @@ impl Ledger {
     }
 
     /// Closes a project for ever, saying what was seen in it.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn close_project(&mut self, scope: ScopeId, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         let project = self.project_value(scope)?;
         let census = self.view.census(&scope);
@@ -150,9 +141,6 @@ impl Ledger {
     }
 
     /// Opens a closed project again: one record for each that closed it.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn reopen_project(&mut self, scope: ScopeId, actor: &str, now: Timestamp) -> Result<(), WriteError> {
         let closings = self.view.undelete(&Topic::project(scope)).reopens;
         if closings.is_empty() {
@@ -182,9 +170,6 @@ impl Ledger {
     }
 
     /// Lets a tag name a digest; `None` deletes the tag.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn tag(
         &mut self,
         scope: ScopeId,
@@ -202,9 +187,6 @@ impl Ledger {
     }
 
     /// Writes a manifest.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn push(
         &mut self,
         scope: ScopeId,
@@ -256,9 +238,6 @@ impl Ledger {
     }
 
     /// Makes someone a member, changes the role, or ends the membership.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn set_member(
         &mut self,
         scope: ScopeId,
@@ -276,9 +255,6 @@ impl Ledger {
     }
 
     /// Settles a conflict: says again what one of the heads says, or nothing more.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn resolve(&mut self, chosen: &RecordId, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         let held = crate::record::RecordLookup::get(&self.set, chosen).ok_or(WriteError::NotDeleted)?;
         let say = Say::again(&held.record, held.value.as_deref()).ok_or(WriteError::NotDeleted)?;
@@ -298,17 +274,11 @@ impl Ledger {
     }
 
     /// Lets a node in.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn grant(&mut self, grant: &Grant, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         self.act_of_trust(RecordKind::GRANT, RecordKey::hash(&grant.node.0), grant, actor, now)
     }
 
     /// Ends a grant or a node.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn revoke(&mut self, revocation: &Revocation, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         // A key of its own: verdicts stand side by side, and the strictest holds.
         let key = RecordKey::hash(blake3::hash(&revocation.to_bytes()).as_bytes());
@@ -316,17 +286,11 @@ impl Ledger {
     }
 
     /// Suspends an authority, or lifts the suspensions of one.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn suspend(&mut self, suspension: &Suspension, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         self.act_of_trust(RecordKind::SUSPENSION, RecordKey::hash(&suspension.node.0), suspension, actor, now)
     }
 
     /// Says how far this site's own records go.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn bid_farewell(&mut self, farewell: &Farewell, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         let key = RecordKey::hash(&self.key().0);
         self.act_of_trust(RecordKind::FAREWELL, key, farewell, actor, now)
@@ -345,9 +309,6 @@ impl Ledger {
     }
 
     /// Endorses records of a node, in the scope they stand in.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn endorse(
         &mut self,
         scope: ScopeId,
@@ -360,9 +321,6 @@ impl Ledger {
 
     /// The same for a verdict that is still to be written, and will name this site as the one who endorses in a scope no
     /// authority may read: until it is here the list is void, unless this site may endorse anyway.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn endorse_as_asked(
         &mut self,
         scope: ScopeId,

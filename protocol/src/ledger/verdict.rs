@@ -1,4 +1,4 @@
-//! Verdicts and receipts, written as a node writes them. No state.
+//! Verdicts and receipts, written as a node writes them.
 
 use super::{Ledger, Say, WriteError};
 use crate::Timestamp;
@@ -8,9 +8,6 @@ use crate::trust::{Revocation, VerdictDraft, VerdictOrder};
 
 impl Ledger {
     /// Does what `mesh revoke` does, and returns the ids of the revocations. See [`Ledger::prepare_verdict`].
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn declare_compromised(
         &mut self,
         node: NodeKey,
@@ -27,9 +24,6 @@ impl Ledger {
 
     /// Writes the lists of a verdict for a mesh of this level, and returns the revocations to sign. `list` is a fresh
     /// random number, and `arrived` tells when a record reached this site.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn prepare_verdict(
         &mut self,
         order: VerdictOrder,
@@ -48,9 +42,6 @@ impl Ledger {
     }
 
     /// Confirms the acts of authorities of equal rank, if any are new.
-    ///
-    /// # Errors
-    /// [`WriteError`].
     pub fn confirm_acts(&mut self, now: Timestamp) -> Result<Option<RecordId>, WriteError> {
         let Some(receipt) = self.trust.receipt_due(&self.key(), &self.identity.grant) else { return Ok(None) };
         let (scope, kind, key) = (ScopeId::trust(self.mesh()), RecordKind::RECEIPT, RecordKey::hash(&self.key().0));

@@ -1,4 +1,4 @@
-//! Lets the types of `oci-spec` read what clients really push. No state.
+//! Lets the types of `oci-spec` read what clients really push.
 //!
 //! Those types follow the specification to the letter. This adapter stands between them and the JSON parser, builds no
 //! tree of the document, and relaxes three things:

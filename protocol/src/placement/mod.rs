@@ -1,7 +1,7 @@
 //! Which images belong at which sites: a function of the policies, the roster, the records of images and the time.
 //!
 //! Every site computes its own part and negotiates nothing. A [`PlacementRule`] is a parsed policy; a
-//! [`ProjectPlacement`] joins the rules of one project with the sites that may hold it. No state.
+//! [`ProjectPlacement`] joins the rules of one project with the sites that may hold it.
 
 mod order;
 mod project;

@@ -1,4 +1,4 @@
-//! The order of a repository's images by age, and the count of the first so many. No state.
+//! The order of a repository's images by age, and the count of the first so many.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;

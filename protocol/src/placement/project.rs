@@ -1,4 +1,4 @@
-//! The placement of one project: its rules, joined with the sites that may hold it. No state.
+//! The placement of one project: its rules, joined with the sites that may hold it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

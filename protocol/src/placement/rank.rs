@@ -1,4 +1,4 @@
-//! The order in which the sites of a region take an image: rendezvous hashing. No state.
+//! The order in which the sites of a region take an image: rendezvous hashing.
 //!
 //! A score depends on one site and one digest alone. So a site that joins takes images only for itself, and one that
 //! leaves hands on only its own. All versions in a mesh must rank alike: these functions never change.

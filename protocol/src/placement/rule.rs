@@ -1,4 +1,4 @@
-//! A parsed policy, and the images that it selects. No state.
+//! A parsed policy, and the images that it selects.
 
 use std::collections::BTreeSet;
 
@@ -77,9 +77,6 @@ const fn is_within(seconds: u64, then: Timestamp, now: Timestamp) -> bool {
 
 impl PlacementRule {
     /// Parses a policy that somebody entered.
-    ///
-    /// # Errors
-    /// [`PolicySyntaxError`].
     pub fn parse(policy: &PlacementPolicy) -> Result<Self, PolicySyntaxError> {
         let versions = Some(&policy.versions).filter(|range| !range.is_empty());
         let versions =

@@ -1,4 +1,4 @@
-//! Sites as placement sees them, and the selectors that choose them. No state.
+//! Sites as placement sees them, and the selectors that choose them.
 
 use std::collections::BTreeMap;
 

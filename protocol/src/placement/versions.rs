@@ -1,4 +1,4 @@
-//! Ranges of versions as people write them, and tags read as versions. No state.
+//! Ranges of versions as people write them, and tags read as versions.
 
 use std::cmp::Ordering;
 

@@ -1,4 +1,4 @@
-//! What records say of people, programs and what they may do. No state.
+//! What records say of people, programs and what they may do.
 //!
 //! Names are keys of records, so two of one name are versions of one thing. Ids are small positive numbers that clients
 //! of administration see (`i32`); they are part of what is said and are never given out twice by one node.

@@ -1,4 +1,4 @@
-//! The questions every kind of value has to answer, and what follows from the answers for all kinds. No state.
+//! The questions every kind of value has to answer, and what follows from the answers for all kinds.
 
 use super::value::Value;
 use super::{FormatLevel, MAX_VALUE, NumberedFields, RecordKind, ValueLayout};
@@ -46,9 +46,6 @@ pub trait KindValue: ValueLayout + Clone {
     }
 
     /// Reads the value as this version is to act on it.
-    ///
-    /// # Errors
-    /// [`NotCanonical`].
     fn from_bytes(bytes: &[u8]) -> Result<Self, NotCanonical> {
         let (value, unknown) = Self::decode(bytes)?;
         Ok(if unknown.has_critical() { value.strictest() } else { value })

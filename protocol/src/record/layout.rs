@@ -142,9 +142,6 @@ pub trait ValueLayout: Sized {
     fn encode_with(&self, unknown: NumberedFields) -> Vec<u8>;
 
     /// Reads it as written, and returns the fields that this version can't read beside it.
-    ///
-    /// # Errors
-    /// [`NotCanonical`].
     fn decode(bytes: &[u8]) -> Result<(Self, NumberedFields), NotCanonical>;
 
     /// Its bytes.

@@ -1,4 +1,4 @@
-//! The one list of kinds: number, name, the right an author needs, and the type of the value. No state.
+//! The one list of kinds: number, name, the right an author needs, and the type of the value.
 //!
 //! [`Value`] and every choice by kind are generated from the list. A kind without a type is reserved: its records are
 //! kept and handed on, and their values are not read.

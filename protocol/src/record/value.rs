@@ -1,4 +1,4 @@
-//! The values of projects, tags and manifests, and [`Value`], which holds a value of any kind. No state.
+//! The values of projects, tags and manifests, and [`Value`], which holds a value of any kind.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! Keeps trust up to date without evaluating it: which records change nothing, and which can be applied one by one.
 //! Only revocations, their lists, suspensions, pins and grants that these or an authority's rights depend on need a new
-//! evaluation. No state.
+//! evaluation.
 
 use super::{Grant, MeshTrust};
 use crate::identity::NodeKey;

@@ -1,9 +1,9 @@
-//! The level of the mesh: which forms of records may be written, so that all sites compute one view. No state.
+//! The level of the mesh: which forms of records may be written, so that all sites compute one view.
 //!
-//! Every site states the level it reads; until its first start, the level that was recorded at its join counts.
-//! The level of the mesh is the lowest among the sites that are let in, so it rises when the last site is upgraded.
-//! Once a site has written a record of a level, an authority pins that level: the mesh no longer falls below it, and
-//! older versions can't join.
+//! Every site states the level it reads; until its first start, the level that was recorded at its join counts. The
+//! level of the mesh is the lowest among the sites that are let in, so it rises when the last site is upgraded. Once a
+//! site has written a record of a level, an authority pins that level: the mesh no longer falls below it, and older
+//! versions can't join.
 //!
 //! The level limits what sites write and is no input of the view. A site that lies about its level can delay new
 //! features, and is named for it; it can't change what a record means.

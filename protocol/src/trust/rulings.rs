@@ -1,4 +1,4 @@
-//! What the revocations of a node say together about its records. No state.
+//! What the revocations of a node say together about its records.
 //!
 //! A record has to pass every revocation that is not replaced. A verdict replaces another scope by scope, once its own
 //! lists for that scope are here, so a correction never leaves a scope unjudged.

@@ -1,5 +1,4 @@
-//! Which manifests of a repository are alive, and what they weigh: read off the kept view, from live versions alone. No
-//! state.
+//! Which manifests of a repository are alive, and what they weigh: read off the kept view, from live versions alone.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
-//! Which versions cover which: reachability with circles, over places in a list. No state.
+//! Which versions cover which: reachability with circles, over places in a list.
 //!
 //! Edges lead from a version to those it follows. Hashes alone allow no circle; an author that lies or was rolled back
-//! closes one by writing at a smaller place what follows a record it wrote at a greater. All of a circle cover the same,
-//! and none another. A rolled-back author repairs that: see `hidden`.
+//! closes one by writing at a smaller place what follows a record it wrote at a greater. All of a circle cover the
+//! same, and none another. A rolled-back author repairs that: see `hidden`.
 
 /// What became of one node of the graph.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

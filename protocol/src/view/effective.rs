@@ -1,4 +1,4 @@
-//! What is in force while heads contradict each other: in what guards access, the stricter. No state.
+//! What is in force while heads contradict each other: in what guards access, the stricter.
 
 use super::{Rank, Topic, View, ViewStore};
 use crate::record::value::Value;

@@ -1,4 +1,4 @@
-//! The form in which a site has to write a tag or a delete so that it takes effect everywhere. No state.
+//! The form in which a site has to write a tag or a delete so that it takes effect everywhere.
 
 use super::effective::value_of;
 use super::judged::{Circumstances, Judged};
@@ -35,9 +35,6 @@ impl ContentRefusal {
 impl<K: ViewStore> View<K> {
     /// The value that `author` has to write under `grant` in place of `value`; `None`: no other. The home guards its tags,
     /// and a site without the right to delete withdraws.
-    ///
-    /// # Errors
-    /// [`ContentRefusal`].
     pub fn fit(
         &self,
         records: &impl RecordLookup,

@@ -1,8 +1,8 @@
-//! Repairs the view after a machine went back to a snapshot, or ran twice. No state.
+//! Repairs the view after a machine went back to a snapshot, or ran twice.
 //!
 //! Such a machine uses its places a second time, and a later place covers earlier ones even if its author had forgotten
-//! them. When the author receives its forgotten records, it signs each hidden version again in an incarnation of its own.
-//! The copy is an ordinary record, so sites of every version show the conflict.
+//! them. When the author receives its forgotten records, it signs each hidden version again in an incarnation of its
+//! own. The copy is an ordinary record, so sites of every version show the conflict.
 //!
 //! A reused place can also close a circle, on which overwritten versions are heads again. The author then signs the
 //! circle's last version again in the same way, and the copy covers the whole circle.

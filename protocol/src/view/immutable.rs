@@ -1,7 +1,7 @@
-//! Immutable tags: which they are, and which writes they refuse. No state.
+//! Immutable tags: which they are, and which writes they refuse.
 //!
-//! A site refuses before it signs. Records of other sites are never void for it, because their clients have seen 201: two
-//! sites that create a tag while they are apart get an ordinary conflict.
+//! A site refuses before it signs. Records of other sites are never void for it, because their clients have seen 201:
+//! two sites that create a tag while they are apart get an ordinary conflict.
 
 use super::effective::value_of;
 use super::{Topic, View, ViewStore};
@@ -55,9 +55,6 @@ impl ImmutableTags {
     }
 
     /// Checks that a tag which names `old` may come to name `new`; `None` is a delete.
-    ///
-    /// # Errors
-    /// [`ImmutableRefusal`].
     pub fn check(
         &self,
         (repository, tag): (&RepositoryName, &Tag),

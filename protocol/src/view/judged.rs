@@ -1,4 +1,4 @@
-//! One version, judged: whether it counts, and by what it competes. No state.
+//! One version, judged: whether it counts, and by what it competes.
 
 use super::withdrawal::is_withdrawal;
 use super::{ProjectFacts, Rank, Topic, VersionState};

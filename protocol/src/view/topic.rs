@@ -1,4 +1,4 @@
-//! A topic computed from all its versions: what the kept view must say of it. No state.
+//! A topic computed from all its versions: what the kept view must say of it.
 
 use std::collections::BTreeMap;
 

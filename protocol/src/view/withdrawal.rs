@@ -1,8 +1,8 @@
-//! Withdrawals: deletes by a site that may delete only what it wrote itself. No state.
+//! Withdrawals: deletes by a site that may delete only what it wrote itself.
 //!
 //! A withdrawal is void if it reaches an undeleted version by another author, also through its author's own versions.
-//! Otherwise a site could push over another site's image and then delete it as its own. It still *retracts* its author's
-//! versions, so the other author's version is live again, and not the deleted one.
+//! Otherwise a site could push over another site's image and then delete it as its own. It still *retracts* its
+//! author's versions, so the other author's version is live again, and not the deleted one.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What a new record must name and keep so that it settles what the author saw. No state.
+//! What a new record must name and keep so that it settles what the author saw.
 
 use super::{Rank, Topic, View, ViewStore};
 use crate::record::{MAX_PREV, RecordId, RecordKind, RecordLookup};

@@ -23,9 +23,6 @@ pub(super) struct Shown {
 }
 
 /// What the node holds of the kinds the file speaks of.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Failure> {
     let mut state = items::current(node, desired, None)?;
     let speaks = |kind: Kind, of: Option<&str>| desired.mentions(kind, of);
@@ -157,9 +154,6 @@ fn short(full: &str, prefix: &str) -> String {
 }
 
 /// Carries out one step. What is made with a secret is added to `shown` at once.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn carry_out(node: &Connection, step: &Step, shown: &mut Vec<Shown>) -> Result<(), Failure> {
     match &step.act {
         Act::Leave => Ok(()),

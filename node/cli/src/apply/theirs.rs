@@ -46,9 +46,6 @@ struct Sight {
 
 impl Takeover {
     /// Looks at both, and changes neither.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(crate) fn plan(theirs: &Connection, here: &Connection, projects: &[String]) -> Result<Self, Failure> {
         let mut takeover = Self::default();
         let mut asked = Desired::default();

@@ -135,9 +135,6 @@ impl<'a> Copier<'a> {
     }
 
     /// Whether the node takes what this process logs in with.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(super) async fn greet(&self) -> Result<(), Failure> {
         self.target.greet().await
     }

@@ -44,9 +44,6 @@ pub(super) type Found = (Bytes, MediaType);
 
 impl<'a> Registry<'a> {
     /// Whether the registry answers, and takes what this process logs in with.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(super) async fn greet(self) -> Result<(), Failure> {
         let Err(error) = self.upstream.ping().await else { return Ok(()) };
         Err(match self.judge(&error).await {

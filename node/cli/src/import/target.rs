@@ -50,9 +50,6 @@ pub(super) struct Upload {
 
 impl Target<'_> {
     /// Whether the node takes what this process logs in with.
-    ///
-    /// # Errors
-    /// [`Failure`].
     pub(super) async fn greet(&self) -> Result<(), Failure> {
         let answer = self.node.exchange(Request::get("/v2/"), Bytes::new(), PATIENCE).await?;
         if answer.status() == StatusCode::OK { Ok(()) } else { Err(self.refusal(&answer)) }

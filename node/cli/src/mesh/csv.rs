@@ -1,4 +1,4 @@
-//! Sites to invite, from a file: a table as spreadsheets write it, with commas, semicolons or tabs between the cells. No state.
+//! Sites to invite, from a file: a table as spreadsheets write it, with commas, semicolons or tabs between the cells.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -17,9 +17,6 @@ pub enum LogError {
 }
 
 /// Sets up logging for the whole process. Called once, by `main`.
-///
-/// # Errors
-/// [`LogError`].
 pub fn init(log: &LogConfig) -> Result<(), LogError> {
     // libp2p logs its identity for each swarm. A later directive for it wins.
     let filter = EnvFilter::try_new(format!("libp2p_swarm=warn,{}", with_crate_names(&log.filter)))?;

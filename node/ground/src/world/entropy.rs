@@ -1,4 +1,4 @@
-//! Randomness of the operating system. No state.
+//! Randomness of the operating system.
 
 use protocol::seam::Entropy;
 use rand::TryRng as _;

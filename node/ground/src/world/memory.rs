@@ -1,4 +1,4 @@
-//! The memory that this process and its children may use. No state.
+//! The memory that this process and its children may use.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Paths of Unix sockets, which the kernel limits to 107 bytes. No state.
+//! Paths of Unix sockets, which the kernel limits to 107 bytes.
 
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};

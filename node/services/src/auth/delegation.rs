@@ -1,4 +1,4 @@
-//! Credentials that stand in for an account and can end before it does: access keys and the tokens of workloads. No state.
+//! Credentials that stand in for an account and can end before it does: access keys and the tokens of workloads.
 
 use std::sync::Arc;
 

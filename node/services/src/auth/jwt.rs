@@ -1,4 +1,4 @@
-//! Signed tokens of other issuers (RFC 7519): their form, their signature and their standard claims. No state.
+//! Signed tokens of other issuers (RFC 7519): their form, their signature and their standard claims.
 
 mod keys;
 #[cfg(test)]

@@ -67,9 +67,6 @@ impl Line {
     }
 
     /// Waits for a turn, which lasts until it is dropped.
-    ///
-    /// # Errors
-    /// [`Full`].
     pub(super) async fn turn(&self, whose: Whose) -> Result<OwnedSemaphorePermit, Full> {
         let (place, first, left) = self.enter(whose)?;
         let turn = tokio::select! {

@@ -147,9 +147,6 @@ fn with_hash(mut kept: [u8; 32], secret: &ClientSecret) -> Result<[u8; 32], Dama
 pub struct WeakPassword;
 
 /// Whether a person may take this as a password: Harbor's rules.
-///
-/// # Errors
-/// [`WeakPassword`].
 pub fn check_rules(password: &ClientSecret) -> Result<(), WeakPassword> {
     let text = password.reveal();
     // Some clients cut spaces around it.

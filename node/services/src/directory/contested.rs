@@ -121,9 +121,6 @@ impl DirectoryDraft<'_> {
 impl Directory {
     /// Gives new ids where two things have one of this site's block; gives back how many ids that were. Run at start, and
     /// after records of others came.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn settle_ids(self: &Arc<Self>) -> Result<usize, DirectoryError> {
         let mut settled = 0;
         let is_ours =

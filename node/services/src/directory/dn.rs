@@ -1,4 +1,4 @@
-//! Distinguished names (RFC 4514): one spelling for each, so that they can be compared. No state.
+//! Distinguished names (RFC 4514): one spelling for each, so that they can be compared.
 
 use protocol::record::governed::LdapDirectory;
 

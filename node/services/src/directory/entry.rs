@@ -1,4 +1,4 @@
-//! What the book holds of each thing, and what names an account for good. No state.
+//! What the book holds of each thing, and what names an account for good.
 
 use std::sync::Arc;
 

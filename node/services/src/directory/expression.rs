@@ -1,7 +1,7 @@
-//! Regular expressions over names of repositories, as Harbor's filters have them. No state.
+//! Regular expressions over names of repositories, as Harbor's filters have them.
 //!
-//! Whoever administers a project writes them, and they are asked at each pull. So the machine made of one is bounded in size,
-//! and works in a time that grows with the length of the name alone; nothing looks back.
+//! Whoever administers a project writes them, and they are asked at each pull. So the machine made of one is bounded in
+//! size, and works in a time that grows with the length of the name alone; nothing looks back.
 
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use regex_automata::nfa::thompson::{self, WhichCaptures};

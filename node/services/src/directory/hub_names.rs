@@ -1,4 +1,4 @@
-//! Docker Hub's own images have two names: `nginx` is `library/nginx` there. No state.
+//! Docker Hub's own images have two names: `nginx` is `library/nginx` there.
 
 use protocol::{ProjectName, RepositoryName};
 

@@ -148,9 +148,6 @@ pub struct Directory {
 impl Directory {
     /// Reads everything that is in force. Changes run in `scope`, so that one whose caller goes away is in the book all
     /// the same.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn open(store: Arc<Store>, scope: TaskScope) -> Result<Arc<Self>, MetaError> {
         let block = store.meta().membership().ids();
         Self::giving(block, store, scope).await
@@ -184,9 +181,6 @@ impl Directory {
     }
 
     /// Takes in what changed since, by this node's changes or by records of others.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn refresh(&self) -> Result<(), MetaError> {
         loop {
             let last = self.read(DirectorySnapshot::last);
@@ -281,9 +275,6 @@ impl Directory {
     }
 
     /// Sees to it that the project is there that holds names of one component and that anyone may pull from.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn make_library(self: &Arc<Self>, entropy: &dyn Entropy) -> Result<(), DirectoryError> {
         let name = ProjectName::library();
         if self.read(|book| book.project(&name).is_some()) {
@@ -311,9 +302,6 @@ impl Directory {
     }
 
     /// What a node governed, with a key for each of its projects to be made elsewhere: for what joins with what it has.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn before(meta: &dyn MetaStore, entropy: &dyn Entropy) -> Result<DirectoryBeforeJoin, MetaError> {
         let mut book = DirectorySnapshot::new(MeshId::of(&meta.membership().root));
         loop {
@@ -371,9 +359,6 @@ impl Directory {
 
     /// What this node keeps of a person's password; `None`: nobody can log in by one, for another was set elsewhere and
     /// how that is checked is not here (yet).
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn verifier(&self, user: &UserEntry) -> Result<Option<Vec<u8>>, MetaError> {
         let kept = self.store.meta().local(verifier_name(&user.name, &user.is)).await?;
         Ok(kept.filter(|kept| user.is.is_checked_by(kept)))

@@ -1,4 +1,4 @@
-//! The identity sources beside local accounts: their names, and whether they are in use. No state.
+//! The identity sources beside local accounts: their names, and whether they are in use.
 
 use protocol::record::RecordKind;
 use protocol::record::governed::{LdapDirectory, OidcProvider, OutsideGroupKey, SourceId};

@@ -76,9 +76,6 @@ impl Ids {
 
 impl Directory {
     /// What came of [`DirectoryDraft::take_over`]; `None`: it was not done.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn taken_over(&self) -> Result<Option<TakeoverReport>, MetaError> {
         let kept = self.store.meta().local(TAKEN.into()).await?;
         kept.map(|kept| postcard::from_bytes(&kept).map_err(|_| damaged(TAKEN))).transpose()

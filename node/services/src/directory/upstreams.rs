@@ -117,9 +117,6 @@ impl Directory {
 
     /// Writes what this site has observed, such as an upstream's tag or a verdict; `None` deletes. Returns `false`, and
     /// writes nothing, if its word on that does not count.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn observe(
         self: &Arc<Self>,
         topic: Topic,

@@ -96,9 +96,6 @@ impl Directory {
     /// The accounts whose people may log in here and can't yet. Forgets how the passwords of others are checked, of whom
     /// this site had to know before. One that is not in the mesh (any more) lacks nothing and forgets nothing: it is told of
     /// nobody, and its people log in as before.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn lacking(
         self: &Arc<Self>,
         here: &(impl VerifierHolder + Sync),
@@ -136,9 +133,6 @@ impl Directory {
     }
 
     /// How the passwords of these accounts are checked, as far as that is here, in their order.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn verifiers(&self, asked: &[Account]) -> Result<Vec<Option<Vec<u8>>>, MetaError> {
         let mut found = Vec::with_capacity(asked.len());
         for account in asked {
@@ -153,9 +147,6 @@ impl Directory {
 
     /// Takes in how passwords are checked, as another site says. What the records of the accounts do not name is left out:
     /// gives back how much of it was kept.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn take_verifiers(self: &Arc<Self>, heard: &[(Account, Vec<u8>)]) -> Result<usize, DirectoryError> {
         let act = self.own_act("log-ins");
         let take = self.settle(&act, |draft| {

@@ -1,4 +1,4 @@
-//! Names and texts that people give to things: one check that says what is wrong with one, and where. No state.
+//! Names and texts that people give to things: one check that says what is wrong with one, and where.
 
 use super::DirectoryError;
 

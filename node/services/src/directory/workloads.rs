@@ -1,7 +1,7 @@
-//! Workload trusts and their fetched keys in the book. No state of its own.
+//! Workload trusts and their fetched keys in the book.
 //!
-//! The record of a trust is in the scope of its robot. So only sites that hold a project read the claims of its workloads,
-//! and a later project of the same name inherits no trust.
+//! The record of a trust is in the scope of its robot. So only sites that hold a project read the claims of its
+//! workloads, and a later project of the same name inherits no trust.
 
 use protocol::Timestamp;
 use protocol::record::governed::{IssuerKeys, WorkloadTrust};

@@ -1,4 +1,4 @@
-//! Asks other sites whether blobs could be fetched now, without fetching them. No state.
+//! Asks other sites whether blobs could be fetched now, without fetching them.
 
 use std::sync::Arc;
 

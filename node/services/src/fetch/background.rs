@@ -1,4 +1,4 @@
-//! Manifests that are fetched before anybody asks: all of them, or those that belong to images stored here. No state.
+//! Manifests that are fetched before anybody asks: all of them, or those that belong to images stored here.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Which sites are asked for content, in which order, and why. No state.
+//! Which sites are asked for content, in which order, and why.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -106,9 +106,6 @@ impl DownloadReader {
     }
 
     /// Waits until all of it is here, verified and durable.
-    ///
-    /// # Errors
-    /// [`FetchError`].
     pub async fn whole(mut self) -> Result<OpenBlob, FetchError> {
         let size = self.size;
         // Of an empty blob there is nothing to wait for but the end.

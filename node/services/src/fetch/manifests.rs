@@ -96,9 +96,6 @@ impl ManifestDownloads {
 
 impl Fetch {
     /// Makes sure that a manifest is stored here; `false` when no record keeps it alive.
-    ///
-    /// # Errors
-    /// [`FetchError`].
     pub async fn manifest(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool, FetchError> {
         let item = (repository.clone(), *digest);
         if self.is_absent(&item).await? {

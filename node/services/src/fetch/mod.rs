@@ -296,9 +296,6 @@ impl Fetch {
     }
 
     /// Whether the bytes of a repository may be at this site.
-    ///
-    /// # Errors
-    /// [`ResidencyRefusal`].
     pub fn check_region(&self, repository: &RepositoryName) -> Result<(), Box<ResidencyRefusal>> {
         let OpenFetch { directory, site, store, .. } = &self.0.parts;
         let Some(residency) = directory.read(|book| RepositoryResidency::of(book, repository)) else { return Ok(()) };

@@ -206,9 +206,6 @@ impl Fetch {
     }
 
     /// Fetches a manifest at a pace, without its small blobs, unless it is stored here.
-    ///
-    /// # Errors
-    /// [`FetchError`].
     pub async fn paced_manifest(
         &self,
         repository: &RepositoryName,

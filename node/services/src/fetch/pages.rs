@@ -1,6 +1,7 @@
-//! Fetches for answers that can also be given from records alone, such as a page of artifacts. No state.
+//! Fetches for answers that can also be given from records alone, such as a page of artifacts.
 //!
-//! They wait for a bounded time, not at all while the site is cut off, and hold neither a slot for lists nor one for pulls.
+//! They wait for a bounded time, not at all while the site is cut off, and hold neither a slot for lists nor one for
+//! pulls.
 
 use std::sync::Arc;
 use std::time::Duration;

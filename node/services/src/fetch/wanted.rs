@@ -1,4 +1,4 @@
-//! Which blobs may be fetched from other sites: those that a stored manifest or the record of a remote one names. No state.
+//! Which blobs may be fetched from other sites: those that a stored manifest or the record of a remote one names.
 
 use protocol::identity::NodeKey;
 use protocol::record::value::{BlobClaim, Value};
@@ -76,27 +76,18 @@ impl Fetch {
     }
 
     /// The sites that pushed a manifest.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn pushers_of(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<NodeKey>, MetaError> {
         let Some(scope) = self.scope_of(repository) else { return Ok(Vec::new()) };
         Ok(self.said(scope, repository, manifest).await?.authors)
     }
 
     /// Whether a client pushed a manifest to this site.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn was_pushed_here(&self, repository: &RepositoryName, manifest: &Digest) -> Result<bool, MetaError> {
         let Some(scope) = self.scope_of(repository) else { return Ok(false) };
         Ok(self.said(scope, repository, manifest).await?.authors.contains(&self.0.parts.store.meta().author()))
     }
 
     /// The blobs and the children of a manifest, by its records.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn recorded_parts(
         &self,
         repository: &RepositoryName,
@@ -107,9 +98,6 @@ impl Fetch {
     }
 
     /// The same, with the length of each blob.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn recorded_contents(
         &self,
         repository: &RepositoryName,
@@ -189,9 +177,6 @@ impl Fetch {
     }
 
     /// Fetches such a blob to its end, unless the repository has it.
-    ///
-    /// # Errors
-    /// [`FetchError`].
     pub async fn whole_blob(&self, repository: &RepositoryName, digest: &Digest) -> Result<(), FetchError> {
         if let Some(wanted) = self.missing(repository, digest).await? {
             self.from_sites(wanted).await?.whole().await?;
@@ -200,9 +185,6 @@ impl Fetch {
     }
 
     /// Obtains such a blob from other sites.
-    ///
-    /// # Errors
-    /// [`FetchError`].
     pub async fn from_sites(&self, wanted: WantedContent) -> Result<DownloadReader, FetchError> {
         self.check_region(&wanted.repository)?;
         self.blob(wanted, self.site_sources(super::paced::Throttle::default(), Vec::new())).await

@@ -1,4 +1,4 @@
-//! What a kind of job has to say about itself. No state.
+//! What a kind of job has to say about itself.
 
 use std::fmt::Display;
 use std::future::ready;

@@ -80,17 +80,11 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     }
 
     /// Runs a job and returns its result. The job goes on if the caller goes away. It is not retried: the caller gets the error.
-    ///
-    /// # Errors
-    /// [`JobWaitError`].
     pub async fn run<K: JobKind<Host = H>>(self: &Arc<Self>, host: &H, kind: K, act: Act) -> Waited<K> {
         self.run_in_slot(host, kind, act, None).await
     }
 
     /// Like [`Jobs::run`]. The job holds `slot` until it ends, also when the caller goes away.
-    ///
-    /// # Errors
-    /// [`JobWaitError`].
     pub async fn run_in_slot<K: JobKind<Host = H>>(
         self: &Arc<Self>,
         host: &H,
@@ -128,9 +122,6 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     }
 
     /// Starts a new job with the parameters of one that failed or was stopped.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn retry(self: &Arc<Self>, host: &H, id: &str, act: Act) -> Result<JobInfo, JobError> {
         let JobInfo { id, kind, parameters, state, .. } = self.get(id)?;
         if !matches!(state, JobState::Failed | JobState::Stopped) {

@@ -90,9 +90,6 @@ pub(super) fn schedule_key(kind: &str) -> String {
 }
 
 /// All rows of this room in a store.
-///
-/// # Errors
-/// [`MetaError`].
 pub async fn stored_rows(meta: &dyn MetaStore) -> Result<JobRows, MetaError> {
     Ok(meta.locals(PREFIX.into()).await?.into_iter().collect())
 }

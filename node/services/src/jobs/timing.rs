@@ -1,4 +1,4 @@
-//! When scheduled jobs start: never, at an interval, or by cron fields in UTC. No state.
+//! When scheduled jobs start: never, at an interval, or by cron fields in UTC.
 
 use std::cmp::Ordering;
 use std::time::Duration;

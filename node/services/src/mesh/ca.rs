@@ -160,9 +160,6 @@ pub fn names_of<'a>(site: &str, labels: impl IntoIterator<Item = (&'a String, &'
 
 impl Authority {
     /// The CA of a new mesh.
-    ///
-    /// # Errors
-    /// [`NotCertified`].
     pub fn of_mesh(mesh: &MeshId, now: Timestamp, entropy: &dyn Entropy) -> Result<Self, NotCertified> {
         let key = new_key()?;
         let subject =
@@ -215,9 +212,6 @@ impl Authority {
     }
 
     /// Lets the holder of a key vouch for these names; none: any, and let others in as well.
-    ///
-    /// # Errors
-    /// [`NotCertified`].
     pub fn certify(
         &self,
         key: &[u8],
@@ -250,9 +244,6 @@ impl Authority {
     }
 
     /// Makes what clients are shown, for those names among `wanted` that this site may vouch for, and for the machine itself.
-    ///
-    /// # Errors
-    /// [`NotCertified`].
     pub fn show(
         &self,
         wanted: &[HostPattern],

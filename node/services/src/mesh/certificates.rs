@@ -37,9 +37,6 @@ struct State {
 
 impl Certificates {
     /// Reads what is kept. `begins`: the mesh that this node began, whose CA it makes when there is none.
-    ///
-    /// # Errors
-    /// [`IdentityError`].
     pub fn open(
         papers: IdentityFiles,
         wanted: Vec<HostPattern>,

@@ -176,9 +176,6 @@ impl Site {
     }
 
     /// Has an authority answer a request, within so long.
-    ///
-    /// # Errors
-    /// [`ForwardError`].
     pub async fn ask_authority(
         &self,
         asked: &ForwardedRequest,
@@ -190,9 +187,6 @@ impl Site {
     }
 
     /// Has a site answer a request, within so long.
-    ///
-    /// # Errors
-    /// [`ForwardError`].
     pub async fn ask_site(
         &self,
         node: NodeKey,

@@ -1,7 +1,7 @@
-//! The exchange by which a site has another fetch an image whole, or asks whether it has it. No state.
+//! The exchange by which a site has another fetch an image whole, or asks whether it has it.
 //!
-//! One request; then the bytes received so far, at intervals; then the outcome. A site that does not know the head drops
-//! the stream.
+//! One request; then the bytes received so far, at intervals; then the outcome. A site that does not know the head
+//! drops the stream.
 
 use std::io;
 use std::pin::Pin;

@@ -90,9 +90,6 @@ pub trait Home: fmt::Debug + Send + Sync + 'static {
 
 impl Site {
     /// Has the home of a project commit tags. A site that does not hold the project is told nothing.
-    ///
-    /// # Errors
-    /// [`ForwardError`].
     pub async fn tag_at(
         &self,
         home: &str,

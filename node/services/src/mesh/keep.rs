@@ -1,4 +1,4 @@
-//! The exchange by which a site asks another to keep the blobs that it is about to prune. No state.
+//! The exchange by which a site asks another to keep the blobs that it is about to prune.
 //!
 //! One question, one answer. A site that does not know the head drops the stream, which promises nothing.
 

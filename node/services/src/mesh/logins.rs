@@ -1,5 +1,5 @@
 //! The exchange in which a site has an authority check a log-in with an identity source. `auth::outside` knows what the
-//! bytes mean. No state.
+//! bytes mean.
 
 use std::fmt::Debug;
 use std::io;

@@ -44,9 +44,6 @@ fn io(error: MetaError) -> std::io::Error {
 
 impl SiteRecords {
     /// The records of a store.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn open(
         store: Arc<Store>,
         directory: Arc<Directory>,

@@ -1,4 +1,4 @@
-//! Residency: whether the bytes of a repository may be at a site. Every way of bytes asks here. No state.
+//! Residency: whether the bytes of a repository may be at a site. Every way of bytes asks here.
 
 use std::collections::BTreeSet;
 
@@ -85,9 +85,6 @@ impl RepositoryResidency {
     }
 
     /// Refuses unless every policy's regions pass `allows`. `obstacle` ends the sentence of the refusal.
-    ///
-    /// # Errors
-    /// [`ResidencyRefusal`].
     pub fn check(
         &self,
         allows: impl Fn(&BTreeSet<String>) -> bool,
@@ -109,9 +106,6 @@ impl Site {
     }
 
     /// Whether a site is in the regions of a repository.
-    ///
-    /// # Errors
-    /// [`ResidencyRefusal`].
     pub fn check_residency(
         &self,
         residency: Option<&RepositoryResidency>,

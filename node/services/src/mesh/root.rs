@@ -120,9 +120,6 @@ impl UnsignedRootStatements {
 
 impl SignedRootStatements {
     /// The records, when each is the word of this root about who is in its mesh.
-    ///
-    /// # Errors
-    /// [`RootTextError`].
     pub fn open(self, root: &NodeKey) -> Result<Vec<StoredRecord>, RootTextError> {
         let scope = ScopeId::trust(&MeshId::of(root));
         let read = |EncodedRecord { record, value }| {

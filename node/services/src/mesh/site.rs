@@ -382,17 +382,11 @@ impl Site {
     }
 
     /// Whether bytes of this digest are part of something in a scope here.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn is_in(&self, scope: &ScopeId, digest: &protocol::Digest) -> Result<bool, MetaError> {
         self.store.meta().is_in_project(digest, scope).await
     }
 
     /// Which of these are here whole.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn has(&self, scope: &ScopeId, digests: &[protocol::Digest]) -> Result<Vec<bool>, MetaError> {
         let mut had = Vec::with_capacity(digests.len());
         for digest in digests {

@@ -16,9 +16,6 @@ const DELETE_USER: Permission = Permission::new(Resource::User, Verb::Delete);
 impl Gate {
     /// A permit to make accounts of people: for those with the permission, and for anyone who did not log in where people
     /// may register themselves.
-    ///
-    /// # Errors
-    /// [`AccessDenial`].
     pub fn permit_create_user(&self, principal: &Principal) -> Result<CreateUser, AccessDenial> {
         let registers = || self.directory.read(|book| book.configured_flag("self_registration").unwrap_or_default());
         let may = match principal.kind() {

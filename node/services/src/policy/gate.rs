@@ -192,9 +192,6 @@ impl Gate {
     }
 
     /// A permit to make projects: for administrators, robots with the permission, and people where all may.
-    ///
-    /// # Errors
-    /// [`AccessDenial`].
     pub fn permit_create_project(&self, principal: &Principal) -> Result<CreateProject, AccessDenial> {
         const CREATE: Permission = Permission::new(Resource::Project, Verb::Create);
         let everyone = || {

@@ -1,4 +1,4 @@
-//! The permit to create access keys. No state.
+//! The permit to create access keys.
 
 use protocol::record::governed::KeyAccess;
 

@@ -1,8 +1,8 @@
-//! Who may do what: decided on the book alone. No state.
+//! Who may do what: decided on the book alone.
 //!
 //! What an account may do is what one of its memberships allows, or what everyone may do in a public project. A
-//! membership allows what **each** of its roles does; one that is limited to some repositories says nothing of the project
-//! itself. A robot may do what its permissions say, one of a project nowhere else.
+//! membership allows what **each** of its roles does; one that is limited to some repositories says nothing of the
+//! project itself. A robot may do what its permissions say, one of a project nowhere else.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Why someone may or may not do something, in words: each fact that bears on it, in the order [`super::rights`] looks at
-//! them. Decides nothing; that the answer is the one of [`rights::allows`] is tested. No state.
+//! Why someone may or may not do something, in words: each fact that bears on it, in the order [`super::rights`] looks
+//! at them. Decides nothing; that the answer is the one of [`rights::allows`] is tested.
 
 use protocol::record::governed::{Entity, Member, MemberKey, OutsideAccount};
 use protocol::{ProjectName, Timestamp};

@@ -1,6 +1,5 @@
 //! The temporary keys of this machine's AWS role. The node's environment alone says where they are, by the variables of
 //! Amazon's SDKs: a web identity (EKS), a container's endpoint (ECS, EKS Pod Identity), or else EC2's metadata service.
-//! No state.
 
 use std::net::IpAddr;
 use std::path::PathBuf;

@@ -22,9 +22,6 @@ impl UpstreamClient {
     /// The bytes of a blob, from `from` on where the upstream can do that: [`UpstreamBlobStream::offset`] says where
     /// they begin. `known`: its length by the manifest that names it, which counts where the upstream says none.
     /// `None`: there is no such blob. Nobody has held the bytes against the digest yet.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub async fn blob(
         &self,
         repository: &RemoteName,
@@ -86,9 +83,6 @@ impl UpstreamClient {
     }
 
     /// How long a blob is, without its bytes. `None`: there is no such blob, or it is not said.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub async fn blob_size(&self, repository: &RemoteName, digest: &Digest) -> Result<Option<u64>, UpstreamError> {
         self.size(repository, &format!("blobs/{digest}")).await
     }

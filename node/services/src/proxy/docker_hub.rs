@@ -1,4 +1,4 @@
-//! Docker Hub's own API, which alone can delete a tag there. No state.
+//! Docker Hub's own API, which alone can delete a tag there.
 
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Method, StatusCode};

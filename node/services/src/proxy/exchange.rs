@@ -1,4 +1,4 @@
-//! Single requests to a service that is no registry, over the same guarded connections. No state.
+//! Single requests to a service that is no registry, over the same guarded connections.
 
 use bytes::Bytes;
 use http::{Request, Response};

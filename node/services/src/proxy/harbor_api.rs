@@ -1,4 +1,4 @@
-//! What only Harbor's own API tells or does: repositories, labels, times of pushes, and new projects. No state.
+//! What only Harbor's own API tells or does: repositories, labels, times of pushes, and new projects.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,17 +96,11 @@ impl UpstreamClient {
     }
 
     /// The names of the projects that the login sees.
-    ///
-    /// # Errors
-    /// [`UpstreamWriteError`].
     pub async fn harbor_projects(&self) -> Result<BTreeSet<RemoteName>, UpstreamWriteError> {
         self.harbor_names("/projects?with_detail=false&").await
     }
 
     /// The repositories of a project, with the project in their names.
-    ///
-    /// # Errors
-    /// [`UpstreamWriteError`].
     pub async fn harbor_repositories(&self, project: &RemoteName) -> Result<BTreeSet<RemoteName>, UpstreamWriteError> {
         self.harbor_names(&format!("/projects/{project}/repositories?")).await
     }
@@ -116,9 +110,6 @@ impl UpstreamClient {
     }
 
     /// The labels of the artifacts of a repository.
-    ///
-    /// # Errors
-    /// [`UpstreamWriteError`].
     pub async fn harbor_labels(
         &self,
         repository: &RemoteName,
@@ -130,9 +121,6 @@ impl UpstreamClient {
     }
 
     /// The time that gives the age of an artifact; `None` if the API does not tell this login.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub async fn harbor_first_pushed(
         &self,
         repository: &RemoteName,
@@ -150,9 +138,6 @@ impl UpstreamClient {
 
     /// Creates the project of a repository as a private one, if it is missing. Returns whether it did. A refusal is no
     /// error: a login may push to a project that it can't see.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub async fn ensure_harbor_project(&self, repository: &RemoteName) -> Result<bool, UpstreamError> {
         let Some((project, _)) = repository.as_str().split_once('/') else { return Ok(false) };
         let answer = self.ask_harbor(&format!("/projects?project_name={project}"), bare(Method::HEAD)).await?;

@@ -129,9 +129,6 @@ impl UpstreamClient {
 
     /// A manifest, held against the digest it was asked for by, or against the one the upstream says. With `known`, the
     /// bytes come only when they have changed.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub async fn manifest(
         &self,
         repository: &RemoteName,

@@ -115,9 +115,6 @@ impl std::fmt::Debug for LogConnection {
 
 impl LogConnection {
     /// Connects by UDP, or else by TCP, with TLS if the origin is secure.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub async fn open(origin: RemoteOrigin, is_udp: bool, seams: UpstreamSeams) -> Result<Self, UpstreamError> {
         let queue = Arc::new(SendQueue::watching(Arc::clone(&seams.network)));
         let carrier = if is_udp {
@@ -140,9 +137,6 @@ impl LogConnection {
     }
 
     /// Sends one message.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub async fn send(&mut self, message: &[u8]) -> Result<(), UpstreamError> {
         let Self { carrier, origin, seams, .. } = self;
         let sending = async {

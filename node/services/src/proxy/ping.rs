@@ -31,9 +31,6 @@ async fn check_registry(answer: Answer) -> Result<(), UpstreamError> {
 impl UpstreamClient {
     /// Asks what every registry answers to who may come in at all. Who has no login there is content with a registry that wants
     /// one: many give nobody a token that is for nothing, and content to everybody.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub async fn ping(&self) -> Result<(), UpstreamError> {
         let inner = &*self.0;
         let mut place = RemoteUrl::new(inner.terms.origin.clone(), "/v2/".into());

@@ -1,4 +1,4 @@
-//! The registries everybody uses, and what is particular about each. No state.
+//! The registries everybody uses, and what is particular about each.
 //!
 //! Their particulars are few: who gives out their tokens, how short names are read, in which order tags come.
 

@@ -1,4 +1,4 @@
-//! Pushes to an upstream and deletes there: blob uploads in one or several requests, mounts, and manifests. No state.
+//! Pushes to an upstream and deletes there: blob uploads in one or several requests, mounts, and manifests.
 
 use std::fmt;
 
@@ -76,9 +76,6 @@ fn empty(method: Method) -> Question {
 
 impl UpstreamClient {
     /// Whether a repository has a blob, asked as a client that is about to push.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub async fn has_blob(&self, repository: &RemoteName, digest: &Digest) -> Result<bool, UpstreamError> {
         let place = self.below(repository, &format!("blobs/{digest}"));
         let (answer, _) = self.write(&self.scope(repository, PUSH), place, &bare(Method::HEAD)).await?;
@@ -89,9 +86,6 @@ impl UpstreamClient {
 
     /// Begins an upload, or mounts the blob from another repository. `None`: it was mounted. At ECR a missing repository
     /// is created; not before it refuses, so that its templates for new repositories apply.
-    ///
-    /// # Errors
-    /// [`UpstreamWriteError`].
     pub async fn begin_upload(
         &self,
         repository: &RemoteName,
@@ -231,9 +225,6 @@ impl UpstreamClient {
     }
 
     /// Ends an upload with its last bytes, which may be none.
-    ///
-    /// # Errors
-    /// [`UpstreamWriteError`].
     pub async fn finish_upload(
         &self,
         upload: RemoteUpload,
@@ -289,9 +280,6 @@ impl UpstreamClient {
     }
 
     /// Deletes a manifest, or a tag where the upstream can do that: by the vendor's API if there is one.
-    ///
-    /// # Errors
-    /// [`UpstreamWriteError`].
     pub async fn delete_manifest(
         &self,
         (repository, reference): (&RemoteName, &Reference),

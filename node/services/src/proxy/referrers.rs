@@ -39,9 +39,6 @@ fn is_list(body: &[u8], said: Option<&MediaType>) -> bool {
 
 impl UpstreamClient {
     /// The manifests that name `digest` as their subject, of one kind of artifact when one is named.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub async fn referrers(
         &self,
         repository: &RemoteName,

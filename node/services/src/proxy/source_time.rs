@@ -1,4 +1,4 @@
-//! The header in which a copy tells a Portolan how old its image is. No state.
+//! The header in which a copy tells a Portolan how old its image is.
 
 use http::{HeaderName, HeaderValue};
 use protocol::Timestamp;

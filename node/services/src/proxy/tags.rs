@@ -41,9 +41,6 @@ pub struct Page {
 
 impl UpstreamClient {
     /// The next `n` tags after `last` (the first ones without it), no more than 10,000. `None`: no such repository.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub async fn tags(
         &self,
         repository: &RemoteName,

@@ -1,4 +1,4 @@
-//! Single requests to a vendor's API on another host than the registry. No redirect is followed. No state.
+//! Single requests to a vendor's API on another host than the registry. No redirect is followed.
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;

@@ -1,4 +1,4 @@
-//! Access keys: who may create, list and delete them. No state.
+//! Access keys: who may create, list and delete them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -130,9 +130,6 @@ impl Registry {
     }
 
     /// Creates a key.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn create_access_key(
         &self,
         permit: &KeyPermit,
@@ -154,9 +151,6 @@ impl Registry {
     }
 
     /// Deletes a key. Registry tokens that were issued for it end too.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn delete_access_key(
         &self,
         permit: &PersonPermit,
@@ -175,9 +169,6 @@ impl Registry {
     }
 
     /// Replaces the key that is Harbor's CLI secret.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn set_cli_secret(
         &self,
         permit: &KeyPermit,

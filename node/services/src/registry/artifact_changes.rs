@@ -1,4 +1,4 @@
-//! Changes of artifacts by the administration API: adding, moving and removing a tag, and deleting with accessories. No state.
+//! Changes of artifacts by the administration API: adding, moving and removing a tag, and deleting with accessories.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
 //! Artifacts as people look at them: listed, with what their manifests and configs say, their tags and accessories.
-//! No state.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -94,9 +93,6 @@ pub struct Candidate {
 impl Registry {
     /// A page of the artifacts of a repository that stand for themselves, the one pushed last first. An unknown repository has
     /// none.
-    ///
-    /// # Errors
-    /// [`ShelfError`].
     pub async fn artifacts(
         &self,
         permit: &ProjectPermit,
@@ -246,9 +242,6 @@ impl Registry {
 
     /// The artifacts of a page with all that is to be shown of them. What their manifests and configs say is left out
     /// when a page would be too long.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn details(
         &self,
         permit: &ProjectPermit,

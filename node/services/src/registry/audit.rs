@@ -1,4 +1,4 @@
-//! The audit log as it is searched, and what is noted in it that is no change of the store. No state.
+//! The audit log as it is searched, and what is noted in it that is no change of the store.
 
 use std::sync::Arc;
 
@@ -33,25 +33,16 @@ pub struct AuditQuery {
 
 impl Registry {
     /// Entries of all projects and of none.
-    ///
-    /// # Errors
-    /// [`AuditError`].
     pub async fn acts(&self, _permit: &SystemPermit, asked: AuditQuery) -> Result<AuditPage, AuditError> {
         self.acts_of(None, asked).await
     }
 
     /// Entries of one project.
-    ///
-    /// # Errors
-    /// [`AuditError`].
     pub async fn acts_in(&self, permit: &ProjectPermit, asked: AuditQuery) -> Result<AuditPage, AuditError> {
         self.acts_of(Some(vec![permit.project().scope]), asked).await
     }
 
     /// Entries of the projects whose log may be read: none of no project.
-    ///
-    /// # Errors
-    /// [`AuditError`].
     pub async fn acts_seen(&self, sight: &Sight, asked: AuditQuery) -> Result<AuditPage, AuditError> {
         const LIST: Permission = Permission::new(Resource::Log, Verb::List);
         let projects = self.directory.read(|book| {

@@ -78,9 +78,6 @@ pub enum ReadableBlob {
 
 impl Registry {
     /// Finds a blob without opening it (HEAD). One that would be fetched when it is read counts as there.
-    ///
-    /// # Errors
-    /// [`BlobError`].
     pub async fn blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.admit_blob(permit, digest).await?;
         let found = self.blob_by_name(permit, digest).await?;
@@ -124,9 +121,6 @@ impl Registry {
     /// A missing blob is fetched only if a manifest of this repository, or the record of one, names it (`Fetch::wanted`).
     /// `Fetch::from_sites` then checks the region, and starts or joins the one download of that digest, which takes it from
     /// other sites (`fetch/peers.rs`). The client reads along while it arrives.
-    ///
-    /// # Errors
-    /// [`BlobError`].
     pub async fn read_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
         self.admit_blob(permit, digest).await?;
         self.watch_blob(permit, digest);
@@ -174,9 +168,6 @@ impl Registry {
 
     /// As [`Registry::blob`] for one who is about to push and will rely on the answer: the blob stays long enough for
     /// the manifest to come.
-    ///
-    /// # Errors
-    /// [`BlobError`].
     pub async fn blob_for_push(&self, permit: &Permit<PushRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.check_region(permit.repository())?;
         self.check_patterns(permit.repository(), digest).await?;
@@ -228,9 +219,6 @@ impl Registry {
     }
 
     /// Removes a blob from the repository. Its bytes go when nobody else holds them.
-    ///
-    /// # Errors
-    /// [`BlobError`].
     pub async fn delete_blob(
         &self,
         permit: &Permit<DeleteRight>,

@@ -1,5 +1,5 @@
-//! What the caches of other registries hold, beside what was pushed here: in the lists of repositories and artifacts, and
-//! deleted like these. No state.
+//! What the caches of other registries hold, beside what was pushed here: in the lists of repositories and artifacts,
+//! and deleted like these.
 //!
 //! Nothing of it is in the records, so its numbers are no counter's: they follow from names and digests.
 

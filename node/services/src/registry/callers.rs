@@ -19,9 +19,6 @@ use crate::policy::{
 
 impl Registry {
     /// Whether a project still has its name. Rows are found by name, so ask this after reading them.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn keeps_name(&self, project: ScopeId, name: &ProjectName) -> Result<bool, InternalFault> {
         Ok(self.store.meta().scope(name).await? == Some(project))
     }

@@ -368,9 +368,6 @@ impl Registry {
 
     /// Sets items; what is not named stays, and so does everything when one can't be set. What is there already may be
     /// said again, also of what can't be changed.
-    ///
-    /// # Errors
-    /// [`ConfigurationError`].
     pub async fn configure(
         &self,
         permit: &SystemPermit,
@@ -398,9 +395,6 @@ impl Registry {
     }
 
     /// Replaces that list by one in JSON.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn set_system_allowlist(
         &self,
         permit: &SystemPermit,

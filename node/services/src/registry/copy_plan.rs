@@ -1,8 +1,8 @@
-//! What a copy into a repository will add, checked as a whole before its first part is written. No state.
+//! What a copy into a repository will add, checked as a whole before its first part is written.
 //!
-//! A copy takes many transactions, and each part can be pulled as soon as it is there, often by more people than before. So
-//! whatever can refuse a copy is asked first. If it fails later all the same, the error names the parts that are there.
-//! They are not taken back: a push that ran meanwhile may have been promised the same ones.
+//! A copy takes many transactions, and each part can be pulled as soon as it is there, often by more people than
+//! before. So whatever can refuse a copy is asked first. If it fails later all the same, the error names the parts that
+//! are there. They are not taken back: a push that ran meanwhile may have been promised the same ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Deletes at a site that may delete only what it pushed itself. No state.
+//! Deletes at a site that may delete only what it pushed itself.
 
 use std::time::Duration;
 

@@ -1,9 +1,10 @@
 //! What a manifest and its config say of an artifact: its kind, its children, and what is worth showing. Reads what was
-//! pushed, which is anyone's to have written. No state.
+//! pushed, which is anyone's to have written.
 //!
-//! The parts of an image's config that are shown are passed on as JSON and not interpreted. The types of `oci-spec` 0.10
-//! would change them: `Config` drops `Healthcheck`, `Platform` drops `os.version`, `Arch` reads `armbe` as `arm64be`,
-//! `History` drops unknown members, and `ImageConfiguration` refuses a config without `rootfs` or with one mistyped member.
+//! The parts of an image's config that are shown are passed on as JSON and not interpreted. The types of `oci-spec`
+//! 0.10 would change them: `Config` drops `Healthcheck`, `Platform` drops `os.version`, `Arch` reads `armbe` as
+//! `arm64be`, `History` drops unknown members, and `ImageConfiguration` refuses a config without `rootfs` or with one
+//! mistyped member.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

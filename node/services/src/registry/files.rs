@@ -1,4 +1,4 @@
-//! The readme, the licence and the list of files of charts, models and other artifacts that name their layers. No state.
+//! The readme, the licence and the list of files of charts, models and other artifacts that name their layers.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,4 @@
-//! Downloads for other sites: serves a blob while it arrives, and fetches one on a site's order. No state.
+//! Downloads for other sites: serves a blob while it arrives, and fetches one on a site's order.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Which sites hold an image whole: asked of each. No state.
+//! Which sites hold an image whole: asked of each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -138,9 +138,6 @@ impl Registry {
     }
 
     /// Why a pull of something that was pushed to the mesh would give it, or would not. Without a `turn`, no site is asked or named.
-    ///
-    /// # Errors
-    /// [`ShelfError`].
     pub async fn why_from_sites(&self, image: &ReadableImage, turn: Option<WorkSlot>) -> Result<String, ShelfError> {
         if let Some(refusal) = &image.forbidden {
             return Ok(format!("the pull is refused: {refusal}"));
@@ -174,9 +171,6 @@ impl Registry {
     }
 
     /// Asks every site that may hold an image whether it does. `turn` is held until all have answered, also if the caller hangs up.
-    ///
-    /// # Errors
-    /// [`ShelfError`].
     pub async fn holders(&self, image: &ReadableImage, turn: WorkSlot) -> Result<ImageHolders, ShelfError> {
         let turn = Arc::new(turn);
         let ReadableImage { scope, name, digest, parts, here, forbidden } = image.clone();
@@ -252,9 +246,6 @@ impl Registry {
     }
 
     /// How many of an image's manifests and blobs this site does not store.
-    ///
-    /// # Errors
-    /// [`ShelfError`].
     pub async fn parts_not_here(
         &self,
         _permit: &AdminPermit,

@@ -1,4 +1,4 @@
-//! Immutable tags outside the store, which enforces them: for answers, and to refuse a push early. No state.
+//! Immutable tags outside the store, which enforces them: for answers, and to refuse a push early.
 
 use protocol::record::governed::ImmutableRule;
 use protocol::view::ImmutableTags;

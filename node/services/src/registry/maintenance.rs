@@ -116,9 +116,6 @@ impl Upkeep {
     }
 
     /// The node at a glance, but for what is governed.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub async fn status(&self) -> Result<Status, StoreError> {
         let parts = &self.parts;
         let uptime = parts.clock.monotonic().saturating_sub(self.started.1);
@@ -157,9 +154,6 @@ impl Upkeep {
 
 impl Registry {
     /// A node at a glance.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn status(&self, _permit: &AdminPermit) -> Result<Status, InternalFault> {
         let contested = self.directory.read(crate::directory::DirectorySnapshot::contested);
         let contested_ids = contested.iter().map(ToString::to_string).collect();

@@ -43,9 +43,6 @@ impl Registry {
     }
 
     /// Invites a site; the token to hand to its machine.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn invite(
         &self,
         permit: &AdminPermit,
@@ -59,9 +56,6 @@ impl Registry {
     }
 
     /// Removes a lost site and invites a machine in its place; the token to hand to that. Repeating it gives a new token.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn replace_site(
         &self,
         permit: &AdminPermit,
@@ -78,9 +72,6 @@ impl Registry {
     }
 
     /// Invites several sites, or none; each with its token.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn invite_all(
         &self,
         permit: &AdminPermit,
@@ -96,9 +87,6 @@ impl Registry {
     }
 
     /// Makes a key by which machines may ask to be let in; the token for all of them.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn enrol(
         &self,
         permit: &AdminPermit,
@@ -115,17 +103,11 @@ impl Registry {
     }
 
     /// Machines that ask, and what lets others come.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn pending(&self, _permit: &AdminPermit) -> Result<PendingJoins, MeshError> {
         self.mesh.pending().await
     }
 
     /// Lets a machine in that asks; what its site is called.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn approve(
         &self,
         permit: &AdminPermit,
@@ -140,9 +122,6 @@ impl Registry {
     }
 
     /// Turns a machine away that asks.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn deny(&self, permit: &AdminPermit, machine: &str, request: &Arc<str>) -> Result<(), MeshError> {
         self.mesh.deny(machine).await?;
         self.note_site(permit, machine, json!({ "denied": true }), request);
@@ -150,9 +129,6 @@ impl Registry {
     }
 
     /// Takes back an invitation, or an enrolment key.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn withdraw(&self, permit: &AdminPermit, name: &str, request: &Arc<str>) -> Result<(), MeshError> {
         self.mesh.withdraw(name).await?;
         self.note_site(permit, name, json!({ "withdrawn": true }), request);
@@ -160,9 +136,6 @@ impl Registry {
     }
 
     /// Ends a site's rights, at once and everywhere it is heard of.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn end_site(
         &self,
         permit: &AdminPermit,
@@ -184,9 +157,6 @@ impl Registry {
     }
 
     /// What would come of ending a site that fell into other hands. Changes nothing.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn outlook(
         &self,
         _permit: &AdminPermit,
@@ -213,41 +183,26 @@ impl Registry {
     }
 
     /// Changes facts about a site.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn label_site(&self, _permit: &AdminPermit, site: &str, labels: Labels) -> Result<Labels, MeshError> {
         self.mesh.label(site, labels).await
     }
 
     /// Stops another authority until the root speaks.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn suspend_site(&self, permit: &AdminPermit, site: &str, request: &Arc<str>) -> Result<(), MeshError> {
         self.mesh.suspend(site, self.act(permit.actor(), request)).await
     }
 
     /// Asks a site whether it is there.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn ping_site(&self, _permit: &AdminPermit, site: &str) -> Result<SitePing, MeshError> {
         self.mesh.ping(site).await
     }
 
     /// Has neighbours dial this site back.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn reachability(&self, _permit: &AdminPermit) -> Result<SiteReachability, MeshError> {
         self.mesh.reachability().await
     }
 
     /// A request for the machine that has the root key.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn ask_root(
         &self,
         permit: &AdminPermit,
@@ -259,9 +214,6 @@ impl Registry {
     }
 
     /// Takes in what the root has said; what that was.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn hear_root(
         &self,
         permit: &AdminPermit,

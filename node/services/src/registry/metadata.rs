@@ -1,5 +1,4 @@
-//! What is set about a project under the names Harbor's clients know: which names there are and what they may hold. No
-//! state.
+//! What is set about a project under the names Harbor's clients know: which names there are and what they may hold.
 //!
 //! `public` and `sparse` are part of a project's settings; the rest are texts of its metadata. None of them names an
 //! object by its id: that of a retention policy could be another project's (CVE-2022-31670).
@@ -180,9 +179,6 @@ fn check_retention_right(
 
 impl Registry {
     /// Sets something that is not set yet.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn add_metadata(
         &self,
         permit: &ProjectPermit,
@@ -207,9 +203,6 @@ impl Registry {
     }
 
     /// Changes what is set about a project.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn change_project(
         &self,
         permit: &ProjectPermit,

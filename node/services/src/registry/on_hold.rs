@@ -1,4 +1,4 @@
-//! The list of deleted projects and of images on hold, and the operator's order to release the holds. No state.
+//! The list of deleted projects and of images on hold, and the operator's order to release the holds.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -58,9 +58,6 @@ impl Registry {
     }
 
     /// What was deleted, in all projects or in those of one name. Each list has at most `limit` entries.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn deleted_content(
         &self,
         _permit: &AdminPermit,

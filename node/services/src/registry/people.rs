@@ -86,9 +86,6 @@ fn check_profile(profile: &Profile) -> Result<(), DirectoryError> {
 
 impl Registry {
     /// Makes a person's account, which is no administrator's; gives back its id.
-    ///
-    /// # Errors
-    /// [`PeopleError`].
     pub async fn create_person(
         &self,
         permit: &CreateUser,
@@ -108,9 +105,6 @@ impl Registry {
     }
 
     /// Changes what is known of a person.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn describe_person(
         &self,
         permit: &PersonPermit,
@@ -123,9 +117,6 @@ impl Registry {
     }
 
     /// Sets whether a person's pulls do not count as a use of the image. Only an administrator changes that.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn set_ignore_pulls(
         &self,
         permit: &PersonPermit,
@@ -145,9 +136,6 @@ impl Registry {
     }
 
     /// Deletes another person's account.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn delete_person(&self, permit: &PersonPermit, request: &Arc<str>) -> Result<(), DirectoryError> {
         if permit.is_own() {
             return Err(DirectoryError::Refused("you can't delete your own account: ask another administrator".into()));
@@ -157,9 +145,6 @@ impl Registry {
     }
 
     /// Makes a person an administrator of the system, or no more.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn set_administrator(
         &self,
         permit: &AdminPermit,
@@ -172,9 +157,6 @@ impl Registry {
     }
 
     /// Says at which sites a person logs in.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn set_login_at(
         &self,
         permit: &AdminPermit,
@@ -187,9 +169,6 @@ impl Registry {
     }
 
     /// Shuts another person out, or lets them in again.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn set_disabled(
         &self,
         permit: &PersonPermit,
@@ -206,9 +185,6 @@ impl Registry {
     }
 
     /// Sets a password, which ends every log-in of before. Who sets their own shows the one of before.
-    ///
-    /// # Errors
-    /// [`PeopleError`].
     pub async fn set_password(
         &self,
         permit: &PersonPermit,
@@ -244,9 +220,6 @@ impl Registry {
     }
 
     /// Makes a group; gives back its id.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn create_group(
         &self,
         permit: &SystemPermit,
@@ -259,9 +232,6 @@ impl Registry {
     }
 
     /// Gives a group another name.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn rename_group(
         &self,
         permit: &SystemPermit,
@@ -274,9 +244,6 @@ impl Registry {
     }
 
     /// Deletes a group, with its memberships.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn delete_group(
         &self,
         permit: &SystemPermit,

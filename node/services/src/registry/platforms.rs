@@ -1,4 +1,4 @@
-//! Chooses the children of an index by their platforms, as containerd and Docker do. No state.
+//! Chooses the children of an index by their platforms, as containerd and Docker do.
 //!
 //! A platform is written `OS/ARCHITECTURE[/VARIANT]`. Windows adds its build: `windows(10.0.17763)/amd64`.
 

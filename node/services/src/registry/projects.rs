@@ -118,9 +118,6 @@ impl Registry {
     }
 
     /// Makes a project for someone who may; a person becomes its administrator.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn create_project(
         &self,
         permit: &CreateProject,
@@ -135,9 +132,6 @@ impl Registry {
     }
 
     /// Deletes a project that has no repositories.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn delete_project(&self, permit: &ProjectPermit, request: &Arc<str>) -> Result<(), DirectoryError> {
         self.store.make_room();
         let act = self.act(permit.actor(), request);
@@ -149,9 +143,6 @@ impl Registry {
     }
 
     /// Deletes a project with all that is in it. It can be undone until its bytes are collected.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn delete_full_project(
         &self,
         permit: &AdminPermit,
@@ -181,9 +172,6 @@ impl Registry {
     }
 
     /// What there is to know of a project beside its settings.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn about_project(&self, sight: &Sight, project: &ProjectEntry) -> Result<ProjectDetails, InternalFault> {
         let repositories = self.count_repositories(sight, project).await?;
         Ok(self.directory.read(|book| ProjectDetails {

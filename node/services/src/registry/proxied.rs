@@ -96,9 +96,6 @@ impl Registry {
     /// A failure would end its push, so a manifest that is out of reach is unknown to it.
     ///
     /// A gate may wait with the manifest in memory, so `reserve` is asked for that many bytes first. `None`: it refused.
-    ///
-    /// # Errors
-    /// [`ManifestError`].
     pub async fn pull_manifest<Share>(
         &self,
         permit: &Permit<PullRight>,
@@ -308,9 +305,6 @@ impl Registry {
     }
 
     /// What would be done at a pull of a tag.
-    ///
-    /// # Errors
-    /// [`ManifestError`].
     pub async fn why_pull(
         &self,
         _permit: &ProjectPermit,

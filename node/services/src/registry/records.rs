@@ -162,9 +162,6 @@ impl Registry {
     }
 
     /// Conflicts nobody has settled.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, InternalFault> {
         let (conflicts, trust) = (self.store.meta().conflicts(MOST).await?, self.store.meta().trust());
         Ok(conflicts.iter().map(|conflict| self.directory.read(|book| open_conflict(&trust, book, conflict))).collect())

@@ -34,9 +34,6 @@ impl Registry {
     }
 
     /// Whether anything that was pushed speaks about a manifest: of most nothing does.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn is_spoken_about(&self, permit: &Permit<PullRight>, subject: &Digest) -> Result<bool, InternalFault> {
         let first = Page { after: None, limit: 1 };
         Ok(!self.store.meta().referring(permit.repository(), subject, first).await?.items.is_empty())

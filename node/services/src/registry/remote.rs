@@ -1,4 +1,4 @@
-//! How the registry reads manifests whose bytes may be only at other sites. No state.
+//! How the registry reads manifests whose bytes may be only at other sites.
 
 use protocol::{Digest, Manifest, Reference, RepositoryName};
 

@@ -1,4 +1,4 @@
-//! What residency means for pulls, pushes, copies and forwarded requests. [`crate::mesh::residency`] decides. No state.
+//! What residency means for pulls, pushes, copies and forwarded requests. [`crate::mesh::residency`] decides.
 
 use protocol::RepositoryName;
 use protocol::identity::NodeKey;
@@ -25,9 +25,6 @@ impl Registry {
     }
 
     /// Refuses to hand bytes of a repository to a site outside its regions.
-    ///
-    /// # Errors
-    /// [`ResidencyRefusal`].
     pub fn check_region_of(&self, site: &NodeKey, repository: &RepositoryName) -> Result<(), Box<ResidencyRefusal>> {
         self.mesh.check_residency(self.residency_of(repository).as_ref(), site)
     }

@@ -182,9 +182,6 @@ impl Registry {
     }
 
     /// Makes a robot; gives back its id and its secret, which is told this once.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn create_robot(
         &self,
         permit: &RobotPermit,
@@ -219,9 +216,6 @@ impl Registry {
     }
 
     /// Changes a robot. What is new among its permissions is the holder's to give.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn change_robot(
         &self,
         permit: &RobotPermit,
@@ -286,9 +280,6 @@ impl Registry {
     }
 
     /// Deletes a robot.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn delete_robot(&self, permit: &RobotPermit, id: u32, request: &Arc<str>) -> Result<(), DirectoryError> {
         let act = self.act(permit.actor(), request);
         let delete = self.directory.change(&act, |draft| {

@@ -219,9 +219,6 @@ impl Registry {
     }
 
     /// A page of the repositories that may be seen, of one project or of all.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn repositories(
         &self,
         sight: &Sight,
@@ -248,9 +245,6 @@ impl Registry {
     }
 
     /// Completes the descriptions of repositories from [`Registry::survey_repositories`].
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn with_whole_descriptions(
         &self,
         mut views: Vec<RepositoryView>,
@@ -305,9 +299,6 @@ impl Registry {
     }
 
     /// How many repositories a project has. Who knows of it by some of them alone is told of those.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub(super) async fn count_repositories(&self, sight: &Sight, project: &ProjectEntry) -> Result<u64, InternalFault> {
         if self.directory.read(|book| sight.sees_whole(book, project)) {
             return Ok(self.store.meta().project_totals(&project.name).await?.repositories);
@@ -325,9 +316,6 @@ impl Registry {
     }
 
     /// What a project has, in figures.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn project_totals(&self, permit: &ProjectPermit) -> Result<ProjectTotals, InternalFault> {
         Ok(self.store.meta().project_totals(permit.name()).await?)
     }

@@ -1,4 +1,4 @@
-//! How much there is, of what one may see. No state.
+//! How much there is, of what one may see.
 
 use super::{InternalFault, Registry};
 use crate::policy::{Sight, SystemPermit};
@@ -22,9 +22,6 @@ pub struct Statistics {
 
 impl Registry {
     /// The numbers of what may be seen.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn statistics(&self, sight: &Sight) -> Result<Statistics, InternalFault> {
         let mut found = Statistics::default();
         for project in self.seen_projects(sight, |_, _| true) {
@@ -49,9 +46,6 @@ impl Registry {
     }
 
     /// The disk.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn volumes(&self, _permit: &SystemPermit) -> Result<DiskStatus, InternalFault> {
         Ok(self.upkeep.status().await?.disk)
     }

@@ -1,5 +1,5 @@
-//! Why content did not come, in words for anybody who may pull it. The full errors name hosts, sites and files, which need
-//! further rights, so they go to the log. No state.
+//! Why content did not come, in words for anybody who may pull it. The full errors name hosts, sites and files, which
+//! need further rights, so they go to the log.
 
 use super::{BlobError, ManifestError};
 use crate::fetch::FetchError;

@@ -74,9 +74,6 @@ impl Registry {
     }
 
     /// A page of the repositories that the holder of the permit may pull from, in ASCII order.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn catalog(
         &self,
         permit: &CatalogPermit,

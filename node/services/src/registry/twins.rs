@@ -238,9 +238,6 @@ fn manifest_of(held: &StoredRecord) -> Option<(RepositoryName, Digest)> {
 impl Registry {
     /// Has everything that was pushed to other projects of this name shown in the one it means, whoever sees it then; or, when
     /// not `merges`, nothing more of it.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn merge_project(
         &self,
         permit: &AdminPermit,

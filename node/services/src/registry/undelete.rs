@@ -1,4 +1,4 @@
-//! A deleted project: restoring it, and discarding its unseen pushes. No state.
+//! A deleted project: restoring it, and discarding its unseen pushes.
 //!
 //! The store puts back what was on hold when the project opens. The rest is looked for on the disk and in the trash.
 

@@ -1,4 +1,4 @@
-//! Copies an image out of a deleted project, into the project that has its name now. No state.
+//! Copies an image out of a deleted project, into the project that has its name now.
 
 use std::sync::Arc;
 

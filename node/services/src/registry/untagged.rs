@@ -1,11 +1,12 @@
-//! What builds leave behind: manifests that nothing names any more, deleted when they are old enough. No state.
+//! What builds leave behind: manifests that nothing names any more, deleted when they are old enough.
 //!
-//! They are deleted by records, so it is enough that one site does it. Whether nothing names one is decided again in the
-//! transaction that deletes it. A manifest that never had a tag may be a part of an index that is still being pushed: it
-//! waits for that as long as a blob does.
+//! They are deleted by records, so it is enough that one site does it. Whether nothing names one is decided again in
+//! the transaction that deletes it. A manifest that never had a tag may be a part of an index that is still being
+//! pushed: it waits for that as long as a blob does.
 //!
 //! In a mesh such a delete loses to a tag that another site set meanwhile. So signatures and other attachments of the
-//! deleted image stay for the period of a hold. An image that a site still serves in place of its tag's newest version stays.
+//! deleted image stay for the period of a hold. An image that a site still serves in place of its tag's newest version
+//! stays.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -74,9 +74,6 @@ pub enum MountOutcome {
 
 impl Registry {
     /// Begins a session.
-    ///
-    /// # Errors
-    /// [`UploadError`].
     pub async fn begin_upload(
         &self,
         permit: &Permit<PushRight>,
@@ -88,9 +85,6 @@ impl Registry {
     }
 
     /// Begins a session that lives for one request.
-    ///
-    /// # Errors
-    /// [`UploadError`].
     pub async fn begin_upload_once(
         &self,
         permit: &Permit<PushRight>,
@@ -213,9 +207,6 @@ impl Registry {
 
     /// A source for a mount that names none. It reads all holders of the blob, so call it as a survey. With a limit, the
     /// answer would tell how many hidden repositories sort before the caller's.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn find_mount_source(
         &self,
         gate: &Gate,

@@ -1,4 +1,4 @@
-//! The routes of people's access keys. No state.
+//! The routes of people's access keys.
 
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, StatusCode};

@@ -1,4 +1,4 @@
-//! What was done, and what of it is kept. No state.
+//! What was done, and what of it is kept.
 
 pub(super) mod purge;
 

@@ -1,4 +1,4 @@
-//! Export and import of bundles, streamed. No state.
+//! Export and import of bundles, streamed.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};

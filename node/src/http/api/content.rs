@@ -1,4 +1,4 @@
-//! Repositories, artifacts and tags. No state.
+//! Repositories, artifacts and tags.
 
 pub(super) mod artifacts;
 mod lists;

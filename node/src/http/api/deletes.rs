@@ -1,5 +1,5 @@
-//! Deletes of tags, manifests and repositories that this site may not make: an authority makes them, after it has checked
-//! the caller's own password. No state.
+//! Deletes of tags, manifests and repositories that this site may not make: an authority makes them, after it has
+//! checked the caller's own password.
 
 use http::StatusCode;
 use protocol::{Reference, RepositoryName};

@@ -1,5 +1,6 @@
-//! Requests that are another site's to answer: those that name one, and changes that only a site which administers the mesh
-//! can make. And what may be asked over a site that is not for all projects, by what the table of routes says of each. No state.
+//! Requests that are another site's to answer: those that name one, and changes that only a site which administers the
+//! mesh can make. And what may be asked over a site that is not for all projects, by what the table of routes says of
+//! each.
 //!
 //! Who asks is found out here first. What another site is told of them: docs/why/access.md.
 

@@ -1,4 +1,4 @@
-//! Findings across images: Harbor's security hub, the same for one project, exports, and the system's allowlist. No state.
+//! Findings across images: Harbor's security hub, the same for one project, exports, and the system's allowlist.
 
 mod allowlist;
 mod export;

@@ -1,4 +1,4 @@
-//! Harbor's routes for garbage collection: a view on the jobs of the kind `gc`. No state.
+//! Harbor's routes for garbage collection: a view on the jobs of the kind `gc`.
 
 use std::collections::BTreeMap;
 

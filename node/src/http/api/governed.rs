@@ -1,4 +1,4 @@
-//! The routes and handlers of all governed kinds, built from their descriptions. No state.
+//! The routes and handlers of all governed kinds, built from their descriptions.
 
 use http::StatusCode;
 

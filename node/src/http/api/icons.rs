@@ -1,4 +1,4 @@
-//! The pictures of the kinds of artifacts. They are built in, so a digest reveals nothing that was pushed. No state.
+//! The pictures of the kinds of artifacts. They are built in, so a digest reveals nothing that was pushed.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,4 @@
-//! The routes about identity sources that a governed kind does not have by itself, and Harbor's `/ldap`. No state.
+//! The routes about identity sources that a governed kind does not have by itself, and Harbor's `/ldap`.
 
 use http::StatusCode;
 use wire::identity::{

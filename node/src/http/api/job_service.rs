@@ -1,4 +1,4 @@
-//! Harbor's routes of the job service and of schedules: views on the jobs of this site. No state.
+//! Harbor's routes of the job service and of schedules: views on the jobs of this site.
 
 use protocol::Timestamp;
 use wire::job_service::{JobQueue, JobWorker, QueueAction, QueueActionReq, ScheduleTask, SchedulerStatus, WorkerPool};

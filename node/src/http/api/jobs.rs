@@ -1,4 +1,4 @@
-//! The routes of jobs and their schedules. All are for administrators: parameters and logs name private things. No state.
+//! The routes of jobs and their schedules. All are for administrators: parameters and logs name private things.
 
 use wire::jobs::{JobInfo, JobLog, JobReport, JobRequest, JobSchedule, JobScheduleRequest};
 

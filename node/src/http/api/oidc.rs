@@ -1,4 +1,4 @@
-//! The routes about providers and workloads that their governed kinds do not have. No state.
+//! The routes about providers and workloads that their governed kinds do not have.
 
 use wire::oidc::{LoginProvider, OidcPingReq};
 use wire::workloads::{WorkloadTest, WorkloadTestReq};

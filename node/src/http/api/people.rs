@@ -1,4 +1,4 @@
-//! Accounts of people. No state.
+//! Accounts of people.
 
 pub(super) mod groups;
 

@@ -1,4 +1,4 @@
-//! Projects with their settings and members. No state.
+//! Projects with their settings and members.
 
 pub(super) mod members;
 pub(super) mod metadata;

@@ -1,4 +1,4 @@
-//! The routes about upstream registries that a governed kind does not have by itself: ping, info and types. No state.
+//! The routes about upstream registries that a governed kind does not have by itself: ping, info and types.
 
 use super::ask::Ask;
 use super::error;

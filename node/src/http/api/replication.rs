@@ -1,4 +1,4 @@
-//! The routes of the executions of replication rules. The rules themselves are a governed kind. No state.
+//! The routes of the executions of replication rules. The rules themselves are a governed kind.
 
 use http::StatusCode;
 use http::header::LOCATION;

@@ -1,4 +1,4 @@
-//! How far the sites are with the replication policies, and their start by hand. No state.
+//! How far the sites are with the replication policies, and their start by hand.
 
 use wire::replication_status::ReplicationStatus;
 

@@ -1,4 +1,4 @@
-//! Keeps the content of manifests and blobs out of answers that travel through a site outside its regions. No state.
+//! Keeps the content of manifests and blobs out of answers that travel through a site outside its regions.
 
 use protocol::RepositoryName;
 use protocol::identity::NodeKey;

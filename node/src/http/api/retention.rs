@@ -1,4 +1,4 @@
-//! Harbor's routes for retention and immutable tags, and the dry run. The rules themselves are governed kinds. No state.
+//! Harbor's routes for retention and immutable tags, and the dry run. The rules themselves are governed kinds.
 
 use http::StatusCode;
 use storage::meta::ListingRange;

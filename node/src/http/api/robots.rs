@@ -1,4 +1,4 @@
-//! Robots, and what they can be given. No state.
+//! Robots, and what they can be given.
 
 pub(super) mod why;
 

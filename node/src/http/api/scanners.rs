@@ -1,5 +1,5 @@
 //! The routes about scanners that a governed kind does not have by itself: ping, metadata, the default, and a project's
-//! choice. No state.
+//! choice.
 
 use wire::scanners::{IsDefault, ProjectScanner, ScannerAdapterMetadata, ScannerRegistration, ScannerRegistrationReq};
 

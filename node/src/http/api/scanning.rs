@@ -1,4 +1,4 @@
-//! The routes of scans: of one artifact, and of all. No state.
+//! The routes of scans: of one artifact, and of all.
 
 use http::StatusCode;
 use protocol::{Reference, RepositoryName, Timestamp};

@@ -1,4 +1,4 @@
-//! The search through descriptions, labels and annotations, and the searches that people save. No state.
+//! The search through descriptions, labels and annotations, and the searches that people save.
 
 use wire::search::{SavedSearch, SavedSearchReq, SearchMatches};
 

@@ -1,4 +1,4 @@
-//! What this node is, how it is set, and the document of this interface. No state.
+//! What this node is, how it is set, and the document of this interface.
 
 use std::collections::BTreeMap;
 

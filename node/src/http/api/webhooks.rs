@@ -1,5 +1,5 @@
-//! The routes about webhooks that a governed kind does not have by itself: deliveries, event types and the test. A delivery
-//! is one execution with one task, both with its number as their id. No state.
+//! The routes about webhooks that a governed kind does not have by itself: deliveries, event types and the test. A
+//! delivery is one execution with one task, both with its number as their id.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! What a client is told of the errors of the rooms: the one place where they become status codes. No state.
+//! What a client is told of the errors of the rooms: the one place where they become status codes.
 //!
 //! Matches here are exhaustive: a new error of a room does not compile until someone has decided what a client is told.
 

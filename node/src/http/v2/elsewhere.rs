@@ -1,8 +1,8 @@
-//! Reads of another registry's content: which project stands for it, and whether it is for whoever asks. No state.
+//! Reads of another registry's content: which project stands for it, and whether it is for whoever asks.
 //!
-//! Container runtimes show mirrors no credentials. So those without an account are given what is public twice: by the project,
-//! and by what is said of the upstream. What nobody stands for is answered as absent, and the client goes on to that registry
-//! itself.
+//! Container runtimes show mirrors no credentials. So those without an account are given what is public twice: by the
+//! project, and by what is said of the upstream. What nobody stands for is answered as absent, and the client goes on
+//! to that registry itself.
 
 use http::header::LINK;
 use http::{HeaderName, HeaderValue, Method};

@@ -85,9 +85,6 @@ pub enum RouteError {
 
 impl Route {
     /// Reads a whole path, which starts with `/v2/`.
-    ///
-    /// # Errors
-    /// [`RouteError`].
     pub fn parse(path: &str) -> Result<Self, RouteError> {
         let rest = path.strip_prefix("/v2/").ok_or(RouteError::Unknown)?;
         match rest {

@@ -108,9 +108,6 @@ impl Audit {
     }
 
     /// Writes what waits, and has the index follow. Waits for the disk: run it where that is allowed.
-    ///
-    /// # Errors
-    /// [`AuditError`].
     pub async fn drain(&self) -> Result<u64, AuditError> {
         self.sink.tell_repeated(self.clock.now());
         let mut log = self.log.lock().await;
@@ -203,9 +200,6 @@ impl Audit {
     }
 
     /// Removes old entries in the name of `act`. `stop` is asked until the first entry is removed.
-    ///
-    /// # Errors
-    /// [`AuditError`].
     pub async fn purge(
         self: &Arc<Self>,
         rules: PurgeRules,
@@ -239,9 +233,6 @@ impl Audit {
     }
 
     /// The purge that would shrink the log to about `most` bytes; `None` when the log is small enough.
-    ///
-    /// # Errors
-    /// [`AuditError`].
     pub async fn purge_to_fit(&self, most: u64) -> Result<Option<PurgeParameters>, AuditError> {
         let (fs, dir, now) = (Arc::clone(&self.fs), self.dir.clone(), self.clock.now());
         self.scope.run_blocking("audit size", move || bound::purge(&*fs, &dir, most, now)).await?

@@ -201,9 +201,6 @@ impl AuditLog {
     }
 
     /// Asks the metadata, once, where the log ended last. If it ends earlier now, or otherwise, that is said in it.
-    ///
-    /// # Errors
-    /// [`AuditError`].
     async fn settle(&mut self, meta: &dyn MetaStore) -> Result<(), AuditError> {
         if self.anchored.is_some() {
             return Ok(());

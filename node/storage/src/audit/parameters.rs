@@ -1,4 +1,4 @@
-//! The parameters of a purge, with the names that Harbor uses. No state.
+//! The parameters of a purge, with the names that Harbor uses.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -17,9 +17,6 @@ use crate::layout::{self, InBackup, LOCK, METADATA, OF_THE_DISK, UNFINISHED_REST
 use crate::meta::redb::{MetadataCopy, mark_as_copy};
 
 /// Reads a whole back-up and compares it with its checksum. Writes nothing.
-///
-/// # Errors
-/// [`BackupError`].
 pub fn check(input: &mut dyn Read, progress: Progress<'_>) -> Result<BackupReport, BackupError> {
     archive::read(input, None, progress)
 }

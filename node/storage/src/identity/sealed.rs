@@ -75,9 +75,6 @@ pub fn is_sealed(text: &str) -> bool {
 }
 
 /// The key in a text: one of [`seal`], or the file as it stands in `identity/`, which needs no passphrase.
-///
-/// # Errors
-/// [`SealedKeyError`].
 pub fn open(text: &str, passphrase: &str) -> Result<NodeSecret, SealedKeyError> {
     if !is_sealed(text) {
         return parse_key(ROOT.heading, text.as_bytes()).ok_or(SealedKeyError::NoKey);

@@ -1,6 +1,7 @@
-//! Pruning: this site gives up its copy of blobs that live manifests name. No state.
+//! Pruning: this site gives up its copy of blobs that live manifests name.
 //!
-//! No record is written. Manifests, tags, lists and the quota's usage stay as they are, and the blobs can be fetched again.
+//! No record is written. Manifests, tags, lists and the quota's usage stay as they are, and the blobs can be fetched
+//! again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -18,9 +18,6 @@ const PAGE: usize = 256;
 
 /// The clock is right, as others say: has this node write by it, and say again what it said in the future and nobody has followed
 /// up; how much that was.
-///
-/// # Errors
-/// [`MetaError`].
 pub async fn redate(meta: &dyn MetaStore, now: Timestamp, due: Timestamp) -> Result<usize, MetaError> {
     meta.set_back(now).await?;
     let mesh = *meta.trust().mesh();

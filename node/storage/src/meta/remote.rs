@@ -1,4 +1,4 @@
-//! Remote manifests: those that are alive and described by a record, and whose bytes are only at other sites. No state.
+//! Remote manifests: those that are alive and described by a record, and whose bytes are only at other sites.
 //!
 //! They are listed, counted, charged to the quota and deleted like stored manifests. Only their artifact type and
 //! annotations are unknown until the bytes are fetched.

@@ -13,9 +13,6 @@ use ground::workers::TaskScope;
 
 impl Store {
     /// Makes small content that was held against its digest part of a repository; `false` when its project is not there.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub async fn cache(
         &self,
         (repository, project): (&RepositoryName, ScopeId),
@@ -29,9 +26,6 @@ impl Store {
 
     /// All of a piece of content that has at most so many bytes, held against its digest; `None` when it is longer, damaged
     /// or not here.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub async fn read_whole(&self, digest: &Digest, most: u64, scope: &TaskScope) -> Result<Option<Bytes>, StoreError> {
         Ok(match self.read_small(digest, most, scope).await? {
             SmallBlobRead::Whole(bytes) => Some(bytes),
@@ -40,9 +34,6 @@ impl Store {
     }
 
     /// Keeps what is part of a repository at least until then; `false` when it is not (any more).
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub async fn keep_cached(
         &self,
         (repository, project): (&RepositoryName, ScopeId),
@@ -68,9 +59,6 @@ impl Store {
 
     /// Lets a repository go of content, however long it was to be kept; gives back the bytes that became free, on the disk, too.
     /// What a manifest of the repository needs, and what others hold, stays.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub async fn drop_cached(
         &self,
         (repository, project): (&RepositoryName, ScopeId),

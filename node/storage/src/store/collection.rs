@@ -1,4 +1,4 @@
-//! Garbage collection: which candidates a run looks at, what it takes, and when that comes back to the disk. No state.
+//! Garbage collection: which candidates a run looks at, what it takes, and when that comes back to the disk.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -34,9 +34,6 @@ impl Store {
     }
 
     /// The blobs that are damaged or missing now.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub async fn damaged_blobs(&self) -> Result<BTreeSet<Digest>, StoreError> {
         let list = async {
             self.engines.blobs.list_damaged().await?.into_iter().for_each(|digest| self.note_damaged(digest));

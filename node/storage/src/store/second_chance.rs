@@ -1,4 +1,4 @@
-//! What was deleted and collected is in the trash for a while: whoever brings an image back finds its bytes there. No state.
+//! What was deleted and collected is in the trash for a while: whoever brings an image back finds its bytes there.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +17,6 @@ impl Store {
     /// Gives a deleted manifest, and the blobs it needs, what the trash has of them. That the repository had them is what the
     /// record of the manifest in the project `from` says. The blobs are linked only while the project `into` has the name.
     /// What is not there any more is left out.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub async fn take_from_trash(
         &self,
         (repository, from, into): (&RepositoryName, ScopeId, ScopeId),
@@ -47,9 +44,6 @@ impl Store {
 
     /// The sizes of the blobs that [`Store::take_from_trash`] would find for a manifest. The manifest's file becomes
     /// readable; no repository gets anything.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub async fn look_into_trash(
         &self,
         (repository, from): (&RepositoryName, ScopeId),

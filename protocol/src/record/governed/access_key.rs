@@ -1,4 +1,4 @@
-//! People's access keys, as records hold them. No state.
+//! People's access keys, as records hold them.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Labels, and labels on manifests, as records hold them. No state.
+//! Labels, and labels on manifests, as records hold them.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! LDAP directories, as records hold them. No state.
+//! LDAP directories, as records hold them.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Memberships in projects, as records hold them. No state.
+//! Memberships in projects, as records hold them.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! `OpenID` Connect providers, as records hold them. No state.
+//! `OpenID` Connect providers, as records hold them.
 
 use std::collections::BTreeSet;
 

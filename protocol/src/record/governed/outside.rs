@@ -1,4 +1,4 @@
-//! People and groups that come from an identity source, as records hold them. No state.
+//! People and groups that come from an identity source, as records hold them.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Details of accounts that not every site may read, as records hold them. No state.
+//! Details of accounts that not every site may read, as records hold them.
 
 use std::collections::BTreeMap;
 

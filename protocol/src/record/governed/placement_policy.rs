@@ -1,4 +1,4 @@
-//! Replication policies, as records hold them. [`crate::placement`] computes what follows from them. No state.
+//! Replication policies, as records hold them. [`crate::placement`] computes what follows from them.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Gates on pulls, their exceptions, and tags that wait for them, as records hold them. No state.
+//! Gates on pulls, their exceptions, and tags that wait for them, as records hold them.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Quotas, as records hold them. No state.
+//! Quotas, as records hold them.
 
 use serde::{Deserialize, Serialize};
 

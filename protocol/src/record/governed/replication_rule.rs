@@ -1,4 +1,4 @@
-//! Rules that copy images to or from a registry outside the mesh, as records hold them. No state.
+//! Rules that copy images to or from a registry outside the mesh, as records hold them.
 
 use serde::{Deserialize, Serialize};
 

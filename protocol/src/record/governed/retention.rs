@@ -1,4 +1,4 @@
-//! Retention rules and immutability rules, as records hold them. No state.
+//! Retention rules and immutability rules, as records hold them.
 
 use std::collections::BTreeSet;
 

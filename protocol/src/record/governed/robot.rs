@@ -1,4 +1,4 @@
-//! Robots and their rights, as records hold them. No state.
+//! Robots and their rights, as records hold them.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Custom roles, as records hold them. No state.
+//! Custom roles, as records hold them.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Scanners and what they found, as records hold them. No state.
+//! Scanners and what they found, as records hold them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

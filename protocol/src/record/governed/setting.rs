@@ -1,4 +1,4 @@
-//! Settings by name, as records hold them. No state.
+//! Settings by name, as records hold them.
 
 use std::collections::BTreeMap;
 

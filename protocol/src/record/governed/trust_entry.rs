@@ -1,4 +1,4 @@
-//! Whose signatures count, as records hold it. No state.
+//! Whose signatures count, as records hold it.
 
 use std::collections::BTreeSet;
 

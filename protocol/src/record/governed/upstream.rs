@@ -1,4 +1,4 @@
-//! Upstream registries and their tags, as records hold them. No state.
+//! Upstream registries and their tags, as records hold them.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Users and groups, as records hold them. No state.
+//! Users and groups, as records hold them.
 
 use std::collections::BTreeSet;
 

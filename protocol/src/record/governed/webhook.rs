@@ -1,4 +1,4 @@
-//! Webhooks, as records hold them. No state.
+//! Webhooks, as records hold them.
 
 use std::collections::BTreeSet;
 

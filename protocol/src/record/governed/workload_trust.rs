@@ -1,4 +1,4 @@
-//! Which tokens of CI systems and clusters stand for which robots, as records hold it. No state.
+//! Which tokens of CI systems and clusters stand for which robots, as records hold it.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Images for two platforms that real engines unpack. No state.
+//! Images for two platforms that real engines unpack.
 
 use std::collections::BTreeMap;
 

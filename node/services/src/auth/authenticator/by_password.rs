@@ -1,8 +1,9 @@
-//! Who shows a name with a password, or with the secret of a robot. No state of its own.
+//! Who shows a name with a password, or with the secret of a robot.
 //!
-//! The answer to a wrong one takes the same work whether there is such an account or not: a person's password is hashed, or
-//! known as wrong, under any name a person could have; a robot's secret is compared with that of a robot or of none.
-//! A short secret of a robot could be guessed, so it takes the way of a password: the same hash, the same limits on guesses.
+//! The answer to a wrong one takes the same work whether there is such an account or not: a person's password is
+//! hashed, or known as wrong, under any name a person could have; a robot's secret is compared with that of a robot or
+//! of none. A short secret of a robot could be guessed, so it takes the way of a password: the same hash, the same
+//! limits on guesses.
 
 use std::net::IpAddr;
 use std::sync::{MutexGuard, PoisonError};

@@ -1,8 +1,8 @@
-//! Tokens and session cookies that carry the name and password they were issued for. No state.
+//! Tokens and session cookies that carry the name and password they were issued for.
 //!
-//! Registry clients delete with a token and browsers have a session, but an authority accepts a forwarded change only with
-//! the password. So the token or cookie carries it, encrypted under a key that exists only in this process. The site keeps
-//! no copy.
+//! Registry clients delete with a token and browsers have a session, but an authority accepts a forwarded change only
+//! with the password. So the token or cookie carries it, encrypted under a key that exists only in this process. The
+//! site keeps no copy.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};

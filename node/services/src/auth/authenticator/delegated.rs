@@ -1,4 +1,4 @@
-//! Who shows an access key or the token of a workload. Both are decided in memory, at once. No state of its own.
+//! Who shows an access key or the token of a workload. Both are decided in memory, at once.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

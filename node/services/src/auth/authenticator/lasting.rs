@@ -1,4 +1,4 @@
-//! Callers whose answers last, such as event streams: whether their credentials still hold. No state.
+//! Callers whose answers last, such as event streams: whether their credentials still hold.
 
 use super::{Authenticator, carried};
 use crate::auth::{ClientCredentials, ClientSecret, Principal};

@@ -1,5 +1,5 @@
-//! Who is asking, from one site to another: an account is named by its id and by what stands for its generation, so that
-//! one that changed since, or another under the same id, is not taken for it. No state.
+//! Who is asking, from one site to another: an account is named by its id and by what stands for its generation, so
+//! that one that changed since, or another under the same id, is not taken for it.
 
 use super::{AuthError, Authenticator, live_robot, live_user};
 use crate::auth::{Principal, PrincipalKind};

@@ -1,4 +1,4 @@
-//! An issuer's public keys (RFC 7517), and the check of a signature by them. No state.
+//! An issuer's public keys (RFC 7517), and the check of a signature by them.
 //!
 //! The type of a key decides which algorithms can be used with it. A token's header only chooses among those, so it can
 //! ask neither for `none` nor for a MAC under a public key.

@@ -1,4 +1,4 @@
-//! An entry of a directory, with attributes found whatever their letter case. No state.
+//! An entry of a directory, with attributes found whatever their letter case.
 
 use std::collections::BTreeMap;
 

@@ -49,9 +49,6 @@ impl LdapSession {
     }
 
     /// All groups of a person that count.
-    ///
-    /// # Errors
-    /// [`LdapFailure`].
     pub async fn groups_of(
         &mut self,
         person: &LdapPerson,
@@ -132,9 +129,6 @@ impl LdapSession {
     }
 
     /// The group with this distinguished name, if it counts.
-    ///
-    /// # Errors
-    /// [`LdapFailure`].
     pub async fn group_at(&mut self, dn: &str) -> Result<Option<LdapGroup>, LdapFailure> {
         if !is_in_reach(self.directory(), dn) {
             return Ok(None);
@@ -150,9 +144,6 @@ impl LdapSession {
     }
 
     /// At most so many groups whose short names contain a text, or are that text.
-    ///
-    /// # Errors
-    /// [`LdapFailure`].
     pub async fn groups_called(&mut self, name: &str, whole: bool, most: i32) -> Result<Vec<LdapGroup>, LdapFailure> {
         let classes = ["group", "groupOfNames", "groupOfUniqueNames", "posixGroup", "groupOfURLs"];
         let filter = Some(enclosed(&self.directory().group_filter)).filter(|filter| !filter.is_empty());

@@ -132,9 +132,6 @@ impl LdapSession {
     }
 
     /// The person with this stable id, whose name was `login` so far.
-    ///
-    /// # Errors
-    /// [`LdapFailure`].
     pub async fn person_with_id(&mut self, subject: &str, login: &str) -> Result<Option<LdapPerson>, LdapFailure> {
         let bytes = subject.strip_prefix(BINARY_ID).and_then(|encoded| STANDARD.decode(encoded).ok());
         let value = bytes.map_or_else(|| ldap_escape(subject).into_owned(), |bytes| escaped_bytes(&bytes));
@@ -143,9 +140,6 @@ impl LdapSession {
     }
 
     /// At most so many people whose log-in names contain a text.
-    ///
-    /// # Errors
-    /// [`LdapFailure`].
     pub async fn people_like(&mut self, part: &str, most: i32) -> Result<Vec<LdapPerson>, LdapFailure> {
         let pattern = if part.is_empty() { "*".to_owned() } else { format!("*{}*", ldap_escape(part)) };
         let found = self.people(&format!("({}={pattern})", name_attribute(self)), most).await?;

@@ -1,4 +1,4 @@
-//! The addresses of directory servers, and those in referrals. No state.
+//! The addresses of directory servers, and those in referrals.
 
 use std::fmt;
 use std::str::FromStr;

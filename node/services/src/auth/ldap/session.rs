@@ -107,9 +107,6 @@ impl LdapSession {
     }
 
     /// Checks that a base exists and that the search account may read it.
-    ///
-    /// # Errors
-    /// [`LdapFailure`].
     pub async fn check_base(&mut self, base: &str) -> Result<(), LdapFailure> {
         let search =
             LdapSearch { base, scope: LdapScope::Base, filter: "(objectClass=*)", attributes: &["1.1"], most: 1 };

@@ -1,4 +1,4 @@
-//! Evidence on its way to an authority, and the authority's answer. No state.
+//! Evidence on its way to an authority, and the authority's answer.
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr};

@@ -1,4 +1,4 @@
-//! A log-in with the password of a directory: who is asked, and when the kept verifier counts instead. No state of its own.
+//! A log-in with the password of a directory: who is asked, and when the kept verifier counts instead.
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -119,9 +119,6 @@ impl Authenticator {
     ///
     /// The work has a task of its own, because the LDAP library panics on some malformed answers. It ends when the caller
     /// stops waiting.
-    ///
-    /// # Errors
-    /// [`LdapFailure`].
     pub async fn with_directory<T, F>(
         &self,
         (directory, password): (&LdapDirectory, ClientSecret),

@@ -38,9 +38,6 @@ pub struct AcmeSettings {
 
 impl AcmeSettings {
     /// The settings of a configuration that has passed its checks.
-    ///
-    /// # Errors
-    /// [`AcmeSettingsError`].
     pub fn read(
         config: &config::AcmeConfig,
         proxy: Option<OutboundProxy>,

@@ -45,9 +45,6 @@ impl Site {
     }
 
     /// Reads the state. `has_joined`: this is the first start after a join.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn open_catch_up(&self, has_joined: bool) -> Result<(), MetaError> {
         let meta = self.store.meta();
         if has_joined {

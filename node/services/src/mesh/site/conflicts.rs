@@ -35,9 +35,6 @@ pub(super) struct CountedConflicts {
 
 impl Site {
     /// The open conflicts, if there are any. In a large store the answer may be some seconds old.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn conflict_summary(&self) -> Result<Option<ConflictSummary>, MetaError> {
         let mut last = self.conflict_count.lock().await;
         let (commit, start) = (*self.store.meta().commits().borrow(), self.clock.monotonic());

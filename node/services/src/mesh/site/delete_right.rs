@@ -1,4 +1,4 @@
-//! Which sites may delete what other sites pushed, and how invitations store that. No state.
+//! Which sites may delete what other sites pushed, and how invitations store that.
 
 use protocol::identity::NodeKey;
 use protocol::record::{GrantAction, ScopeId};

@@ -59,9 +59,6 @@ impl Site {
     }
 
     /// Ends a site's rights.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn end(&self, site: &str, ending: SiteEndReason, act: Act) -> Result<RemovedSite, MeshError> {
         let _turn = self.turn.lock().await;
         let node = self.removable(site)?;
@@ -289,9 +286,6 @@ impl Site {
     }
 
     /// Suspends another authority until the root lifts the suspension: its new membership decisions are ignored.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn suspend(&self, site: &str, act: Act) -> Result<(), MeshError> {
         let own = self.is_authority()?;
         let _turn = self.turn.lock().await;

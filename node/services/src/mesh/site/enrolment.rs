@@ -63,9 +63,6 @@ impl Site {
     }
 
     /// Makes a key by which any number of machines may ask; the token for all of them.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn enrol(&self, enrol: NewEnrolmentKey) -> Result<InvitationToken, MeshError> {
         self.issues()?;
         self.running()?;
@@ -136,9 +133,6 @@ impl Site {
     }
 
     /// Lets a machine in that waits; what its site is called. It hears of it when it asks next.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn approve(
         &self,
         asked: &str,
@@ -165,9 +159,6 @@ impl Site {
     }
 
     /// Turns a machine away that waits. It may ask again as long as its key is good.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn deny(&self, asked: &str) -> Result<(), MeshError> {
         let _turn = self.turn.lock().await;
         let mut enrolment = self.enrolment(self.clock.now()).await?;
@@ -177,9 +168,6 @@ impl Site {
     }
 
     /// Takes an invitation back that nobody has used, or an enrolment key with all who ask by it.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn withdraw(&self, name: &str) -> Result<(), MeshError> {
         let _turn = self.turn.lock().await;
         let mut invitations = self.invitations().await?;
@@ -199,9 +187,6 @@ impl Site {
     }
 
     /// Who is asked for, and who asks.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn pending(&self) -> Result<PendingJoins, MeshError> {
         let now = self.clock.now();
         let enrolment = self.enrolment(now).await?;

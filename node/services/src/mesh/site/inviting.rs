@@ -61,9 +61,6 @@ struct Adding {
 
 impl Site {
     /// Invites a site; the token to hand to its machine.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn invite(&self, invite: SiteToInvite) -> Result<InvitationToken, MeshError> {
         self.issues()?;
         self.running()?;
@@ -75,9 +72,6 @@ impl Site {
     }
 
     /// Invites several sites, or none of them when one can't be.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn invite_all(&self, invites: Vec<SiteToInvite>) -> Result<Vec<(String, InvitationToken)>, MeshError> {
         self.issues()?;
         self.running()?;

@@ -300,9 +300,6 @@ impl FarewellTally {
 }
 
 /// Whether this node was let go from the mesh it is in, which may not have been told it otherwise.
-///
-/// # Errors
-/// [`MetaError`].
 pub async fn has_left(meta: &dyn MetaStore) -> Result<bool, MetaError> {
     Ok(meta.setting(LEFT).await?.is_some_and(|grant| grant == meta.membership().grant.0))
 }

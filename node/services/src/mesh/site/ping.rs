@@ -31,9 +31,6 @@ pub(super) const fn word(path: LinkTransport) -> &'static str {
 
 impl Site {
     /// Asks a site whether it is there.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn ping(&self, site: &str) -> Result<SitePing, MeshError> {
         let member = self.running()?;
         let node = self.node_of(&self.records.trust(), site)?;

@@ -1,5 +1,5 @@
-//! The exchange `positions/1`: a site tells an authority how far its own records go. An authority that removes a site waits
-//! for them, because an image whose records are still under way would be lost unseen. No state.
+//! The exchange `positions/1`: a site tells an authority how far its own records go. An authority that removes a site
+//! waits for them, because an image whose records are still under way would be lost unseen.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -12,9 +12,6 @@ fn texts(addresses: &[PeerAddress]) -> Vec<String> {
 
 impl Site {
     /// Has neighbours dial this site back. Takes a few seconds if it is not reachable.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn reachability(&self) -> Result<SiteReachability, MeshError> {
         let member = self.running()?;
         let port_mapping = match member.port_mapping() {

@@ -248,9 +248,6 @@ impl Site {
     }
 
     /// Renews the grant of a site that can't ask for it, if it is due and this site may.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub(crate) async fn renew_unasked(&self, site: NodeKey) -> Result<(), MeshError> {
         if let Some(present) = self.records.trust().lasting(&site) {
             self.renewed(site, &present).await?;
@@ -290,9 +287,6 @@ impl Site {
     }
 
     /// Changes facts about a site, by a new grant; an empty value takes one away. All there are then.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn label(&self, site: &str, changes: Labels) -> Result<Labels, MeshError> {
         let own = self.issues()?;
         let turn = self.turn.lock().await;

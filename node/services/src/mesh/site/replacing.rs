@@ -1,4 +1,4 @@
-//! Replacing a lost site: a new machine gets its name, labels and rights, and so its share of every policy. No state.
+//! Replacing a lost site: a new machine gets its name, labels and rights, and so its share of every policy.
 
 use std::time::Duration;
 
@@ -25,9 +25,6 @@ fn last_grant(trust: &MeshTrust, keys: &[NodeKey]) -> Option<RecordId> {
 impl Site {
     /// Completes an invitation with the terms of the lost site of its name. Returns that site's key too, unless the
     /// site is already removed. Changes nothing.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn replacement(&self, asked: SiteToInvite) -> Result<(SiteToInvite, Option<NodeKey>), MeshError> {
         self.issues()?;
         self.running()?;
@@ -92,9 +89,6 @@ impl Site {
     }
 
     /// Withdraws the unused invitation of a site, if there is one.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn withdraw_invitation(&self, site: &str) -> Result<(), MeshError> {
         let is_open = self.invitations().await?.iter().any(|one| one.used.is_none() && one.site == site);
         if is_open { self.withdraw(site).await } else { Ok(()) }

@@ -37,9 +37,6 @@ pub enum RootAct {
 
 impl Site {
     /// A request for the machine that has the root key.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn request(&self, what: RootAct, site: &str, act: Act) -> Result<UnsignedRootStatements, MeshError> {
         let _turn = self.turn.lock().await;
         let trust = self.records.trust();
@@ -154,9 +151,6 @@ impl Site {
     }
 
     /// Takes in what the root has said; what that was, a line each. Other sites hear of it from here.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn hear_root(&self, signed: SignedRootStatements) -> Result<Vec<String>, MeshError> {
         let root = *self.records.trust().root();
         let said = signed.open(&root).map_err(|why| MeshError::Invalid(why.to_string()))?;

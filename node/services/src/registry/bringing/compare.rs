@@ -1,4 +1,4 @@
-//! Compares what the policies want of one repository with what this site holds. No state.
+//! Compares what the policies want of one repository with what this site holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 

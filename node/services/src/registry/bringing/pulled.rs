@@ -1,5 +1,5 @@
-//! Fetches the rest of an image that a client pulled, within the windows, rate and budget of the policies that cover its
-//! repository at this site. No state.
+//! Fetches the rest of an image that a client pulled, within the windows, rate and budget of the policies that cover
+//! its repository at this site.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -31,9 +31,6 @@ impl Registry {
     }
 
     /// The starts of a policy, the newest first.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn preheat_starts(
         &self,
         _permit: &AdminPermit,
@@ -44,9 +41,6 @@ impl Registry {
     }
 
     /// Stores a start of a policy, and returns its id.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn add_preheat_start(
         &self,
         _permit: &AdminPermit,

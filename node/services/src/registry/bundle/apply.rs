@@ -1,5 +1,5 @@
 //! Stores a verified bundle: records, then blobs, then manifests, and last the ledger. Every step can be repeated, so
-//! an import that was interrupted is completed by the next. No state.
+//! an import that was interrupted is completed by the next.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -119,17 +119,11 @@ impl BundleStream {
 
 impl Registry {
     /// What a bundle would hold. Fetches manifests that only other sites have, and changes nothing else.
-    ///
-    /// # Errors
-    /// [`BundleError`].
     pub async fn plan_bundle(&self, _: &AdminPermit, request: BundleExportReq) -> Result<BundleReport, BundleError> {
         Ok(self.prepare_aside(request, true).await?.1.report)
     }
 
     /// Exports a bundle. Later bundles leave its content out only after [`Registry::confirm_bundle`].
-    ///
-    /// # Errors
-    /// [`BundleError`].
     pub async fn export_bundle(
         &self,
         permit: &AdminPermit,

@@ -1,5 +1,5 @@
 //! The file: a tar of an OCI image layout, with a signed statement that names every other entry by its digest. The
-//! statement fixes every byte of the file, so a reader compares tar headers and never interprets them. No state.
+//! statement fixes every byte of the file, so a reader compares tar headers and never interprets them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

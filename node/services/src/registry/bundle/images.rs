@@ -1,4 +1,4 @@
-//! Chooses the manifests and blobs of a bundle. No state.
+//! Chooses the manifests and blobs of a bundle.
 
 use std::collections::{BTreeMap, BTreeSet};
 

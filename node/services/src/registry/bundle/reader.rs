@@ -165,9 +165,6 @@ pub struct BundleCheck {
 
 impl BundleCheck {
     /// Takes the next bytes of the file.
-    ///
-    /// # Errors
-    /// [`BundleRefusal`].
     pub fn feed(&mut self, mut input: Bytes) -> Result<(), BundleRefusal> {
         while let Some(found) = self.reader.next(&mut input)? {
             match found {

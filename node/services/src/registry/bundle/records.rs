@@ -1,4 +1,4 @@
-//! Chooses the records of a bundle. No state.
+//! Chooses the records of a bundle.
 //!
 //! Bundles may be imported in any order, so each repeats the records without which its content can't be judged, until
 //! the receiver has stated that it has them: trust, projects, and the rules and descriptions of the bundle's images.

@@ -1,4 +1,4 @@
-//! A compact statement of the records and manifests that a site has. No state.
+//! A compact statement of the records and manifests that a site has.
 //!
 //! An author numbers its records, so runs of numbers describe them. A copied machine can write two records with one
 //! number; a sum over the ids of each group reveals that.

@@ -1,4 +1,4 @@
-//! Finds the images that only one site has, and refuses to let that site go without force. No state.
+//! Finds the images that only one site has, and refuses to let that site go without force.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -83,9 +83,6 @@ impl Registry {
     }
 
     /// Removes a site that was shut down. Without `force`, it has to answer and to have no last copy.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn retire_site(
         &self,
         permit: &AdminPermit,
@@ -104,9 +101,6 @@ impl Registry {
 
     /// Takes this site out of the mesh, and returns the name of the authority that confirmed it. Without `force`, it has
     /// to have no last copy.
-    ///
-    /// # Errors
-    /// [`MeshError`].
     pub async fn leave_mesh(&self, permit: &AdminPermit, force: bool, request: &Arc<str>) -> Result<String, MeshError> {
         let (act, me) = (self.act(permit.actor(), request), self.store.meta().author());
         let by = Box::pin(self.mesh.leave(act, || self.allow_departure(me, force))).await?;

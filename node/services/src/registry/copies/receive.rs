@@ -1,4 +1,4 @@
-//! The receiver's side of a hand-over: fetches every part of an image. No state.
+//! The receiver's side of a hand-over: fetches every part of an image.
 
 use std::collections::BTreeSet;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! What people see of a webhook's queue, and test deliveries. No state.
+//! What people see of a webhook's queue, and test deliveries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -168,9 +168,6 @@ impl Registry {
     }
 
     /// The latest finished and the next pending deliveries of a webhook, the newest first; or only the one with this number.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn webhook_deliveries(
         &self,
         permit: &ProjectPermit,
@@ -193,9 +190,6 @@ impl Registry {
     }
 
     /// Sends a made-up event at once, past the queue. If it arrives, the queue is tried again.
-    ///
-    /// # Errors
-    /// [`WebhookTestError`].
     pub async fn test_webhook(
         &self,
         permit: &ProjectPermit,

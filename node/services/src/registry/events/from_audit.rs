@@ -1,4 +1,4 @@
-//! The events that only this site knows of: how they get into its audit log, and how they are read from it. No state.
+//! The events that only this site knows of: how they get into its audit log, and how they are read from it.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The events that records tell of: pushes, deletes and verdicts, of any site. No state.
+//! The events that records tell of: pushes, deletes and verdicts, of any site.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The body and the headers of a delivery. No state.
+//! The body and the headers of a delivery.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

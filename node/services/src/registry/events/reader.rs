@@ -1,4 +1,4 @@
-//! Reads events after a cursor: from the records in their order of arrival, and from the audit log. No state.
+//! Reads events after a cursor: from the records in their order of arrival, and from the audit log.
 
 use std::collections::VecDeque;
 
@@ -93,9 +93,6 @@ pub(super) fn event_id(hash: &str) -> String {
 
 impl Registry {
     /// The events after a cursor, of the projects whose log the caller may read.
-    ///
-    /// # Errors
-    /// [`EventError`].
     pub async fn events(&self, sight: &Sight, query: &EventQuery) -> Result<RegistryEventPage, EventError> {
         const READ: Permission = Permission::new(Resource::Log, Verb::List);
         let mut cursor = match query.since.as_str() {

@@ -187,9 +187,6 @@ impl Registry {
     }
 
     /// Writes the file of one of the caller's exports.
-    ///
-    /// # Errors
-    /// [`ExportError`].
     pub async fn export_file(&self, permit: &ProjectPermit, id: i64) -> Result<Vec<u8>, ExportError> {
         let is_it = |export: &&Export| {
             (export.shown.id, export.owner, export.project) == (id, permit.holder(), permit.project().settings.id)

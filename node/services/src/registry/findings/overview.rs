@@ -1,4 +1,4 @@
-//! The state of an artifact's scan and SBOM, as lists of artifacts show it. An index merges its images. No state.
+//! The state of an artifact's scan and SBOM, as lists of artifacts show it. An index merges its images.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -180,9 +180,6 @@ fn scan_overview(artifact: &Digest, images: &[ImageScan], names_site: bool) -> O
 
 impl Registry {
     /// The overviews of artifacts that the permit has shown, in their order.
-    ///
-    /// # Errors
-    /// [`ShelfError`].
     pub async fn scan_overviews(
         &self,
         permit: &ProjectPermit,

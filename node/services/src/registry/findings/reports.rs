@@ -1,4 +1,4 @@
-//! The vulnerability report and the SBOM of one artifact. No state.
+//! The vulnerability report and the SBOM of one artifact.
 
 use std::collections::HashMap;
 

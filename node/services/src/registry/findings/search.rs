@@ -1,4 +1,4 @@
-//! Searches the findings of many images. No state.
+//! Searches the findings of many images.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -234,9 +234,6 @@ impl Registry {
     }
 
     /// A part of the findings that a query wants: so many are skipped, and at most so many shown.
-    ///
-    /// # Errors
-    /// [`ShelfError`].
     pub async fn findings(
         &self,
         scope: &FindingScope,

@@ -1,4 +1,4 @@
-//! The findings of many images, counted, with the worst of them. No state.
+//! The findings of many images, counted, with the worst of them.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -62,9 +62,6 @@ fn worst_cves<'a>(images: &'a [JudgedImage], texts: &Texts) -> Vec<(&'a JudgedIm
 
 impl Registry {
     /// Counts the findings of the chosen images.
-    ///
-    /// # Errors
-    /// [`ShelfError`].
     pub async fn security_summary(
         &self,
         scope: &FindingScope,

@@ -1,6 +1,6 @@
 //! Governed kinds: things that administrators list, create, change and delete. Here, a kind is one file that implements
 //! [`GovernedResource`], and its entry in the list below. Its routes, commands, section of `apply` and reference pages
-//! follow from that; see `docs/extending.md`. No state.
+//! follow from that; see `docs/extending.md`.
 // A kind that is missing from the list is dead code.
 #![deny(dead_code)]
 
@@ -189,9 +189,6 @@ pub trait GovernedResource: Sized + 'static {
     }
 
     /// Writes what follows for other things when the item's record is written, in the same transaction.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     fn with_record(
         _draft: &mut DirectoryDraft<'_>,
         _old: Option<&Self::Item>,
@@ -201,9 +198,6 @@ pub trait GovernedResource: Sized + 'static {
     }
 
     /// Writes what a request asks for beside the item, in the same transaction. Returns whether it wrote a record.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     fn with_save(
         _draft: &mut DirectoryDraft<'_>,
         _change: &Self::Change,

@@ -1,4 +1,4 @@
-//! List, read, save and delete for any governed kind: the permit, unique names, the limit and the secret. No state.
+//! List, read, save and delete for any governed kind: the permit, unique names, the limit and the secret.
 
 use std::sync::Arc;
 
@@ -205,9 +205,6 @@ impl Registry {
     }
 
     /// The items in the scope of the permit.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn items<K: GovernedResource>(
         &self,
         permit: &GovernedPermit,
@@ -231,9 +228,6 @@ impl Registry {
 
     /// Updates the item with this id, or creates one. Returns its id. A request that sets or removes the secret is never
     /// forwarded to an authority, because each site keeps its own secret.
-    ///
-    /// # Errors
-    /// [`GovernedError`].
     pub async fn save_item<K: GovernedResource>(
         &self,
         permit: &GovernedPermit,
@@ -364,9 +358,6 @@ impl Registry {
     }
 
     /// Deletes an item and its secret, and returns the item. The id is never used again.
-    ///
-    /// # Errors
-    /// [`GovernedError`].
     pub async fn delete_item<K: GovernedResource>(
         &self,
         permit: &GovernedPermit,

@@ -1,4 +1,4 @@
-//! From the body of a request to a replication rule: Harbor's fields, and the short ones of the command line. No state.
+//! From the body of a request to a replication rule: Harbor's fields, and the short ones of the command line.
 
 use protocol::record::governed::{ReplicationRule, RuleFilter, RuleFilterKind, RuleTrigger};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! The fields by which retention rules and immutability rules select tags, and their checks. No state.
+//! The fields by which retention rules and immutability rules select tags, and their checks.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Sizes and rates in the fields of governed kinds, as people type them. No state.
+//! Sizes and rates in the fields of governed kinds, as people type them.
 
 use ground::config::ByteSize;
 

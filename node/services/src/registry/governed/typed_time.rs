@@ -1,4 +1,4 @@
-//! Periods and dates in the fields of governed kinds, as people type them and as answers show them. No state.
+//! Periods and dates in the fields of governed kinds, as people type them and as answers show them.
 
 use std::time::Duration;
 

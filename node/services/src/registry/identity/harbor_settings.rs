@@ -1,5 +1,4 @@
 //! Harbor's `ldap_*` settings. They are a view of the directory called `harbor`, which `auth_mode` switches on and off.
-//! No state.
 
 use std::collections::BTreeMap;
 

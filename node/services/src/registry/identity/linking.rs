@@ -1,4 +1,4 @@
-//! Moving accounts and groups between sources, and creating groups that belong to one. No state.
+//! Moving accounts and groups between sources, and creating groups that belong to one.
 
 use std::sync::Arc;
 
@@ -21,9 +21,6 @@ fn filled(text: Option<&String>) -> Option<&str> {
 
 impl Registry {
     /// Moves an account to a source, or makes it local. Whoever logs in there gets its roles, so only administrators may.
-    ///
-    /// # Errors
-    /// [`PeopleError`].
     pub async fn link_user(
         &self,
         permit: &AdminPermit,
@@ -82,9 +79,6 @@ impl Registry {
     }
 
     /// Maps a group to a group of a source, or makes it local.
-    ///
-    /// # Errors
-    /// [`SourceRequestError`].
     pub async fn link_group(
         &self,
         permit: &AdminPermit,
@@ -116,9 +110,6 @@ impl Registry {
     }
 
     /// Creates a group, of a source if the request names or implies one. Returns its id.
-    ///
-    /// # Errors
-    /// [`SourceRequestError`].
     pub async fn create_any_group(
         &self,
         permit: &SystemPermit,

@@ -1,4 +1,4 @@
-//! Looking people and groups up in directories, and giving them accounts before anybody has logged in. No state.
+//! Looking people and groups up in directories, and giving them accounts before anybody has logged in.
 
 use std::sync::Arc;
 
@@ -46,9 +46,6 @@ impl Registry {
     }
 
     /// People of all directories whose log-in names contain a text.
-    ///
-    /// # Errors
-    /// [`SourceRequestError`].
     pub async fn search_directory_people(
         &self,
         _permit: &SystemPermit,
@@ -70,9 +67,6 @@ impl Registry {
     }
 
     /// The group with a distinguished name, or else those whose short names contain a text.
-    ///
-    /// # Errors
-    /// [`SourceRequestError`].
     pub async fn search_directory_groups(
         &self,
         _permit: &SystemPermit,
@@ -177,9 +171,6 @@ impl Registry {
     }
 
     /// Gives a new member of a project an account or a group first, if only a directory knows them so far.
-    ///
-    /// # Errors
-    /// [`SourceRequestError`].
     pub async fn onboard_member(
         &self,
         permit: &ProjectPermit,

@@ -1,5 +1,5 @@
 //! The administration of identity sources: listing and testing them, looking people up, and moving accounts and groups
-//! between them. Log-ins are in `auth::outside`. No state.
+//! between them. Log-ins are in `auth::outside`.
 
 pub(super) mod harbor_settings;
 mod linking;
@@ -96,9 +96,6 @@ impl Registry {
     }
 
     /// Reads all people of a directory now.
-    ///
-    /// # Errors
-    /// [`SourceRequestError`].
     pub async fn refresh_directory(
         &self,
         _permit: &AdminPermit,

@@ -1,4 +1,4 @@
-//! `portolan identity test`: the steps of a log-in, each with its outcome. It writes nothing. No state.
+//! `portolan identity test`: the steps of a log-in, each with its outcome. It writes nothing.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};

@@ -60,9 +60,6 @@ impl Registry {
     }
 
     /// The manifest that a pull would get.
-    ///
-    /// # Errors
-    /// [`ManifestError`].
     pub async fn manifest_to_inspect(
         &self,
         permit: &Permit<PullRight>,
@@ -74,9 +71,6 @@ impl Registry {
     }
 
     /// Parses that manifest. A large one waits for its turn, so the caller must have counted its memory.
-    ///
-    /// # Errors
-    /// [`ManifestError`].
     pub async fn inspect(
         &self,
         permit: &Permit<PullRight>,
@@ -89,9 +83,6 @@ impl Registry {
     }
 
     /// Brings a layer to this site; `false`, and nothing is fetched, if it can't be a document.
-    ///
-    /// # Errors
-    /// [`BlobError`].
     pub async fn fetch_document(&self, permit: &Permit<PullRight>, layer: &Descriptor) -> Result<bool, BlobError> {
         self.admit_blob(permit, &layer.digest).await?;
         self.fetch_json(permit, layer, MAX_DOCUMENT).await
@@ -121,9 +112,6 @@ impl Registry {
     }
 
     /// A layer that [`Registry::fetch_document`] brought; `None` if it is not JSON.
-    ///
-    /// # Errors
-    /// [`BlobError`].
     pub async fn document(&self, permit: &Permit<PullRight>, layer: &Descriptor) -> Result<Option<String>, BlobError> {
         self.stored_json(permit.repository(), layer, MAX_DOCUMENT).await
     }
@@ -165,9 +153,6 @@ impl Registry {
     }
 
     /// All that this site knows of an image. Asks nobody else. With `alone`, no other project counts for shared layers.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn contents(
         &self,
         permit: &Permit<PullRight>,

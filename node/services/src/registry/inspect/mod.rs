@@ -1,4 +1,4 @@
-//! What an image is made of, where its bytes came from, and what upstreams and projects use. No state.
+//! What an image is made of, where its bytes came from, and what upstreams and projects use.
 
 mod contents;
 mod tags;

@@ -40,9 +40,6 @@ impl Registry {
     }
 
     /// A page of these tags with their artifacts. Those that have just gone are left out.
-    ///
-    /// # Errors
-    /// [`ShelfError`].
     pub async fn tag_details(
         &self,
         permit: &ProjectPermit,

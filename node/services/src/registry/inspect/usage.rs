@@ -31,9 +31,6 @@ impl Registry {
     }
 
     /// The room on this node's disk. Blobs are not looked at: their sums are kept up to date.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn disk_usage(&self, _permit: &AdminPermit) -> Result<DiskUsage, InternalFault> {
         let (meta, mut projects) = (self.store.meta(), Vec::new());
         for project in self.directory.read(|book| book.projects().cloned().collect::<Vec<_>>()) {

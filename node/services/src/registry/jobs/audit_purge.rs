@@ -106,9 +106,6 @@ pub(super) fn describe_report(report: &PurgeReport) -> String {
 
 impl Registry {
     /// Starts a purge without waiting for it.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn begin_purge(
         &self,
         permit: &SystemPermit,
@@ -147,9 +144,6 @@ impl Registry {
     }
 
     /// Sets the schedule of purges. `label` is Harbor's type, such as `Daily`.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn set_purge_schedule(
         &self,
         permit: &SystemPermit,

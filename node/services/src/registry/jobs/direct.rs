@@ -1,7 +1,7 @@
-//! The orders that a site takes only directly, and not through another site. No state.
+//! The orders that a site takes only directly, and not through another site.
 //!
-//! An authority acts as the operator of every site. A stolen one could otherwise end the holds on what it has deleted, or
-//! leave a schedule that goes on deleting, in the name of each site, after its revocation.
+//! An authority acts as the operator of every site. A stolen one could otherwise end the holds on what it has deleted,
+//! or leave a schedule that goes on deleting, in the name of each site, after its revocation.
 
 use serde_json::Value;
 use wire::jobs::JobParameters;

@@ -137,9 +137,6 @@ impl JobKind for GcJob {
 
 impl Registry {
     /// Collects garbage now and returns the report. A dry run is not a job: it changes nothing and waits for nothing.
-    ///
-    /// # Errors
-    /// [`JobWaitError`].
     pub async fn collect_garbage(
         &self,
         permit: &AdminPermit,

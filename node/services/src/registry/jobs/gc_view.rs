@@ -46,9 +46,6 @@ impl Registry {
     }
 
     /// Starts a garbage collection without waiting for it.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn begin_gc(
         &self,
         permit: &SystemPermit,
@@ -96,9 +93,6 @@ impl Registry {
     }
 
     /// Sets the schedule. `label` is Harbor's type, such as `Daily`.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn set_gc_schedule(
         &self,
         permit: &SystemPermit,

@@ -56,9 +56,6 @@ pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
 
 impl Registry {
     /// Reads the stored jobs and schedules and takes up unfinished jobs. Call it once, before the node serves requests.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn open_jobs(&self, config: &Config, metrics: Arc<Metrics>) -> Result<(), MetaError> {
         let _ = self.upkeep.metrics.set(Arc::downgrade(&metrics));
         self.open_scanning(config).await;
@@ -89,9 +86,6 @@ impl Registry {
     }
 
     /// Starts a job.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn start_job(
         &self,
         permit: &AdminPermit,
@@ -127,9 +121,6 @@ impl Registry {
     }
 
     /// Starts a new job with the parameters of one that failed or was stopped.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn retry_job(&self, permit: &AdminPermit, id: &str, request: &Arc<str>) -> Result<JobInfo, JobError> {
         let earlier = self.jobs(permit).get(id)?;
         UpkeepOrder::Run(&earlier.kind, &earlier.parameters).check(permit)?;
@@ -144,9 +135,6 @@ impl Registry {
     }
 
     /// Sets the schedule of a kind, or with `None` returns to its default. The audit log gets the change.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn schedule_job(
         &self,
         permit: &AdminPermit,

@@ -77,9 +77,6 @@ impl JobKind for PrefetchJob {
 
 impl Registry {
     /// Fetches an image within the share of `party`. `None`: there is no such image.
-    ///
-    /// # Errors
-    /// [`JobWaitError`].
     pub async fn prefetch(
         &self,
         permit: &ProjectPermit,

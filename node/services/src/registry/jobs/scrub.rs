@@ -71,9 +71,6 @@ impl JobKind for ScrubJob {
 
 impl Registry {
     /// Scrubs now and returns the findings.
-    ///
-    /// # Errors
-    /// [`JobWaitError`].
     pub async fn scrub(&self, permit: &AdminPermit) -> Result<ScrubReport, JobWaitError<InternalFault>> {
         self.jobs(permit).run(self, ScrubJob {}, self.act(permit.actor(), &"scrub".into())).await
     }

@@ -90,9 +90,6 @@ impl Registry {
     }
 
     /// Stops the waiting jobs of a queue, or pauses or resumes it.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn steer_queue(
         &self,
         permit: &SystemPermit,

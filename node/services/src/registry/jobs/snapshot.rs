@@ -44,9 +44,6 @@ impl JobKind for SnapshotJob {
 
 impl Registry {
     /// Takes a snapshot now and returns its time.
-    ///
-    /// # Errors
-    /// [`JobWaitError`].
     pub async fn snapshot(&self, permit: &AdminPermit) -> Result<Timestamp, JobWaitError<InternalFault>> {
         self.jobs(permit).run(self, SnapshotJob {}, self.act(permit.actor(), &"snapshot".into())).await
     }

@@ -70,9 +70,6 @@ impl Registry {
     }
 
     /// Looks for changes, unless another listener just did. It may be cancelled at any point.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn look_for_changes(&self, sight: &Sight) -> Result<(), InternalFault> {
         self.look_at_records().await?;
         if sight.holder() != PrincipalKind::Anonymous {

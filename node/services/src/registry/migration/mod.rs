@@ -353,9 +353,6 @@ impl Registry {
     }
 
     /// Lets go of what is left of before this node joined.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn end_migration(&self, permit: &AdminPermit, request: &Arc<str>) -> Result<(), InternalFault> {
         let Some(migration) = &self.migration else { return Ok(()) };
         let _turn = migration.turn.lock().await;

@@ -1,5 +1,5 @@
-//! Blobs of upstreams: linked when a manifest of the repository names them and they are here, else brought by `fetch`, to
-//! everybody who wants them at once. No state.
+//! Blobs of upstreams: linked when a manifest of the repository names them and they are here, else brought by `fetch`,
+//! to everybody who wants them at once.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -67,9 +67,6 @@ impl Mirror {
     }
 
     /// A blob that is not part of the repository yet.
-    ///
-    /// # Errors
-    /// [`MirrorError`].
     pub(in crate::registry) async fn blob(
         &self,
         place: &ProxiedRepository,

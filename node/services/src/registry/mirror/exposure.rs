@@ -1,5 +1,5 @@
-//! The settings of an upstream that let others than its own host learn its login: token hosts, and trust in certificates.
-//! A login is used only under the settings it was given for. No state.
+//! The settings of an upstream that let others than its own host learn its login: token hosts, and trust in
+//! certificates. A login is used only under the settings it was given for.
 
 use std::collections::BTreeSet;
 

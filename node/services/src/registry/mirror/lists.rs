@@ -1,4 +1,4 @@
-//! Lists of upstreams: tags, and what refers to a manifest. Without the upstream they are what is known here. No state.
+//! Lists of upstreams: tags, and what refers to a manifest. Without the upstream they are what is known here.
 
 use std::collections::BTreeSet;
 
@@ -66,9 +66,6 @@ impl Mirror {
 
     /// What refers to a manifest. Kept as an index under the tag that the specification has for it, so that signatures are
     /// found when the upstream is not.
-    ///
-    /// # Errors
-    /// [`MirrorError`].
     pub(in crate::registry) async fn referrers(
         &self,
         place: &ProxiedRepository,

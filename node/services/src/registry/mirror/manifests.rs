@@ -1,4 +1,4 @@
-//! Manifests of upstreams: from here when they are here, else asked for once for all who want them. No state.
+//! Manifests of upstreams: from here when they are here, else asked for once for all who want them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -92,9 +92,6 @@ pub(super) fn parts(manifest: &Manifest) -> Vec<(Digest, u64)> {
 
 impl Mirror {
     /// What a reference names. `head`: no more of it is wanted than what it is.
-    ///
-    /// # Errors
-    /// [`MirrorError`].
     pub(in crate::registry) async fn manifest(
         &self,
         place: &ProxiedRepository,

@@ -381,9 +381,6 @@ impl Mirror {
     }
 
     /// The client of an upstream, for the requests of one party.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub(super) async fn client(&self, upstream: &UpstreamEntry, party: Party) -> Result<UpstreamClient, UpstreamError> {
         self.0.client(upstream, party).await
     }

@@ -1,4 +1,4 @@
-//! Content fetched ahead: all of an image, for the platforms of its project, with what refers to it. No state.
+//! Content fetched ahead: all of an image, for the platforms of its project, with what refers to it.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Clients for services beside the node, such as scanners. No state.
+//! Clients for services beside the node, such as scanners.
 
 use protocol::record::governed::Upstream;
 

@@ -1,4 +1,4 @@
-//! The caches as people look at them, and what they have them let go of. Looking is no use: it keeps nothing longer. No state.
+//! The caches as people look at them, and what they have them let go of. Looking is no use: it keeps nothing longer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! An upstream as a source of a download. No state.
+//! An upstream as a source of a download.
 
 use std::sync::Arc;
 use std::time::Duration;

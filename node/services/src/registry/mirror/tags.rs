@@ -110,9 +110,6 @@ impl Mirror {
     }
 
     /// What would be done at a pull of a tag.
-    ///
-    /// # Errors
-    /// [`MirrorError`].
     pub(in crate::registry) async fn plan(&self, place: &ProxiedRepository, tag: &Tag) -> Result<Plan, MirrorError> {
         place.taken()?;
         let (known, here) = self.0.known(place, tag).await?;

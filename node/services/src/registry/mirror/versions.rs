@@ -1,4 +1,4 @@
-//! The versions of a cached tag, for the registry's choice of a fallback. No state.
+//! The versions of a cached tag, for the registry's choice of a fallback.
 
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName, Tag};

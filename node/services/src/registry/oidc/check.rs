@@ -1,4 +1,4 @@
-//! Tests of a provider for administrators. They change nothing. No state.
+//! Tests of a provider for administrators. They change nothing.
 
 use std::sync::PoisonError;
 

@@ -1,4 +1,4 @@
-//! Portolan as the client of one provider: requests to its endpoints, and the check of its ID tokens. No state of its own.
+//! Portolan as the client of one provider: requests to its endpoints, and the check of its ID tokens.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A log-in at a provider, as the site sees it at which the person arrives. No state.
+//! A log-in at a provider, as the site sees it at which the person arrives.
 
 use std::time::Duration;
 
@@ -104,9 +104,6 @@ impl Registry {
     }
 
     /// Begins the log-in of a browser that knows this site as `base`. Returns the URL to send it to.
-    ///
-    /// # Errors
-    /// [`OidcError`].
     pub async fn begin_browser_login(
         &self,
         provider: &str,
@@ -125,9 +122,6 @@ impl Registry {
     }
 
     /// Ends it with the provider's answer.
-    ///
-    /// # Errors
-    /// [`OidcError`].
     pub async fn finish_browser_login(
         &self,
         auth: &Authenticator,
@@ -161,18 +155,12 @@ impl Registry {
     }
 
     /// Begins a log-in of the command line.
-    ///
-    /// # Errors
-    /// [`OidcError`].
     pub async fn begin_device_login(&self, provider: &str, party: Party) -> Result<DeviceLogin, OidcError> {
         let outcome = self.login_step(self.provider_called(provider)?, &LoginStep::BeginDevice, party).await?;
         if let StepOutcome::Device(login) = outcome { Ok(login) } else { Err(unexpected()) }
     }
 
     /// Asks once whether the person has confirmed it. If so, the answer has their new key, and their principal comes too.
-    ///
-    /// # Errors
-    /// [`OidcError`].
     pub async fn poll_device_login(
         &self,
         auth: &Authenticator,

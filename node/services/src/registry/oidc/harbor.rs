@@ -1,5 +1,4 @@
 //! Harbor's `oidc_*` settings. They are a view of the provider called `harbor`, which `auth_mode` switches on and off.
-//! No state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,9 +81,6 @@ const MAX_ONBOARDED: usize = 100_000;
 impl Registry {
     /// The group that stands for a provider's group, which a client of Harbor adds to a project by its name. As in Harbor,
     /// it is created if need be. Without a provider, the name is that of a local group.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn onboard_provider_group(
         &self,
         permit: &ProjectPermit,

@@ -1,4 +1,4 @@
-//! From a provider's claims to a person: name, mail address, groups, and whether they administer. No state.
+//! From a provider's claims to a person: name, mail address, groups, and whether they administer.
 
 use protocol::record::governed::{OidcProvider, SourceId};
 use serde_json::Value;

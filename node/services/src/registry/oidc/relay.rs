@@ -1,4 +1,4 @@
-//! Brings a step of a log-in to an authority that has the provider's client secret. No state.
+//! Brings a step of a log-in to an authority that has the provider's client secret.
 
 use std::io;
 use std::net::IpAddr;

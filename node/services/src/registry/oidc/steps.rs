@@ -1,7 +1,7 @@
-//! The steps of a log-in, as the authority with the client secret carries them out. No state of its own.
+//! The steps of a log-in, as the authority with the client secret carries them out.
 //!
-//! Between two steps the node remembers nothing. A browser's cookie holds one random seed, and `state`, `nonce` and the PKCE
-//! verifier are hashes of it.
+//! Between two steps the node remembers nothing. A browser's cookie holds one random seed, and `state`, `nonce` and the
+//! PKCE verifier are hashes of it.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The state of a tag's image on this site's disk, for `why pull`. No state.
+//! The state of a tag's image on this site's disk, for `why pull`.
 
 use std::collections::BTreeSet;
 

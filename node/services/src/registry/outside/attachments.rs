@@ -1,5 +1,5 @@
 //! Copies the attachments of an image: referrers and cosign's tags. Signatures go first, and one attachment that fails
-//! does not hold back the others. No state.
+//! does not hold back the others.
 
 use protocol::{Digest, MediaType, Reference, Tag};
 

@@ -1,4 +1,4 @@
-//! Repeats at the other registry what was deleted here. Only what this registry once had is deleted there. No state.
+//! Repeats at the other registry what was deleted here. Only what this registry once had is deleted there.
 
 use protocol::{Digest, Reference, Tag};
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! Why something was not copied, and whether trying again may help. No state.
+//! Why something was not copied, and whether trying again may help.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What arriving records mean for an event-based rule. They come from this site and from all others. No state.
+//! What arriving records mean for an event-based rule. They come from this site and from all others.
 
 use std::collections::BTreeSet;
 

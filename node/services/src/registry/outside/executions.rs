@@ -1,4 +1,4 @@
-//! Starting, stopping and reading executions and their tasks, in the shape of Harbor's API. No state.
+//! Starting, stopping and reading executions and their tasks, in the shape of Harbor's API.
 
 use std::sync::Arc;
 
@@ -163,9 +163,6 @@ impl Registry {
     }
 
     /// Starts an execution and returns its id.
-    ///
-    /// # Errors
-    /// [`ExecutionError`].
     pub async fn start_execution(
         &self,
         permit: &SystemPermit,
@@ -180,9 +177,6 @@ impl Registry {
     }
 
     /// Stops an execution. One that has ended stays as it is.
-    ///
-    /// # Errors
-    /// [`ExecutionError`].
     pub async fn stop_execution(
         &self,
         permit: &SystemPermit,
@@ -197,9 +191,6 @@ impl Registry {
     }
 
     /// The executions at this site, the newest first.
-    ///
-    /// # Errors
-    /// [`ExecutionError`].
     pub async fn executions(&self, permit: &SystemPermit) -> Result<Vec<ReplicationExecution>, ExecutionError> {
         self.check_sight(permit)?;
         let jobs = self.replication_jobs();
@@ -208,18 +199,12 @@ impl Registry {
     }
 
     /// One execution.
-    ///
-    /// # Errors
-    /// [`ExecutionError`].
     pub async fn execution(&self, permit: &SystemPermit, id: u64) -> Result<ReplicationExecution, ExecutionError> {
         let job = self.execution_job(permit, id)?;
         shown(&job, self.tally(id).await?).ok_or(ExecutionError::Absent("execution"))
     }
 
     /// The tasks of an execution. There may be many, so call it as a survey.
-    ///
-    /// # Errors
-    /// [`ExecutionError`].
     pub async fn execution_tasks(
         &self,
         permit: &SystemPermit,
@@ -230,9 +215,6 @@ impl Registry {
     }
 
     /// The log of a task.
-    ///
-    /// # Errors
-    /// [`ExecutionError`].
     pub async fn task_log(&self, permit: &SystemPermit, id: u64, task: u64) -> Result<String, ExecutionError> {
         self.execution_job(permit, id)?;
         let task = self.stored_task(id, task).await?.ok_or(ExecutionError::Absent("task"))?;

@@ -1,8 +1,8 @@
-//! Keeps registries that replicate to each other from undoing each other's changes. No state.
+//! Keeps registries that replicate to each other from undoing each other's changes.
 //!
 //! A change that a rule makes names the registry where it was first made. The name travels in a header and stays in the
-//! actor of the change's record. A rule hands it on, and a Portolan refuses a change that bears its own name: it has had
-//! that change, and may have a newer one.
+//! actor of the change's record. A rule hands it on, and a Portolan refuses a change that bears its own name: it has
+//! had that change, and may have a newer one.
 
 use protocol::record::governed::Upstream;
 use storage::meta::REPLICATED_MARK;
@@ -56,9 +56,6 @@ impl Registry {
     }
 
     /// The permit for a change that another registry's rule sends with this origin. A text that is no origin is ignored.
-    ///
-    /// # Errors
-    /// [`ChangeCameBack`].
     pub fn replicated<R: RepositoryRight>(
         &self,
         permit: Permit<R>,

@@ -1,4 +1,4 @@
-//! The tasks of an execution: one for each repository that the rule selects, or that events concern. No state.
+//! The tasks of an execution: one for each repository that the rule selects, or that events concern.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What a rule selects, and what it is called at the destination. No state.
+//! What a rule selects, and what it is called at the destination.
 
 use protocol::Tag;
 use protocol::doublestar::Doublestar;

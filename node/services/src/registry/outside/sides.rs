@@ -1,4 +1,4 @@
-//! Tags, manifests and referrers at the source and the destination, whichever of them is this registry. No state.
+//! Tags, manifests and referrers at the source and the destination, whichever of them is this registry.
 //!
 //! This registry is read as a client without rights would read it, so gates and denials apply. It is written by the
 //! ordinary push path, so quotas, audit and held tags apply.

@@ -1,4 +1,4 @@
-//! Which of the newest images a site lacks, and why. No state.
+//! Which of the newest images a site lacks, and why.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -43,9 +43,6 @@ impl Registry {
     }
 
     /// Which of these images a site lacks. It is asked, unless it is offline.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn missing_at(&self, node: NodeKey, newest: &NewestImages) -> Result<MissingImages, InternalFault> {
         let (mesh, now, roster) = (self.mesh.shown().await, self.clock.now(), self.mesh.records().present());
         let key = node.to_string();

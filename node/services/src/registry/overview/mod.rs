@@ -27,9 +27,6 @@ pub use newest::NewestImages;
 
 impl Registry {
     /// What is wrong, the most serious first. Asks no other site.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn problems(&self, _permit: &AdminPermit) -> Result<MeshProblems, InternalFault> {
         let (mesh, now) = (self.mesh.shown().await, self.clock.now());
         let status = Status {

@@ -1,4 +1,4 @@
-//! Finds the newest tagged images and their parts, within bounds. No state.
+//! Finds the newest tagged images and their parts, within bounds.
 
 use std::cmp::Reverse;
 

@@ -1,4 +1,4 @@
-//! The age of an image, and the time that a copy of it gets. No state.
+//! The age of an image, and the time that a copy of it gets.
 //!
 //! The record of a copied manifest holds the time from its source. An ordinary push writes a record without one, and so
 //! makes the image new. Senders are not trusted: no time lies in the future, and none makes an existing image older.

@@ -1,5 +1,5 @@
 //! The earlier versions of tags that sites still fall back to. A delete is a record for all sites, so the site that
-//! collects untagged images asks the others first. No state.
+//! collects untagged images asks the others first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

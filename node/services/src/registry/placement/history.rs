@@ -1,4 +1,4 @@
-//! The earlier versions of a policy, from its records. No state.
+//! The earlier versions of a policy, from its records.
 
 use std::collections::{BTreeMap, BTreeSet};
 

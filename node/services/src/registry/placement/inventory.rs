@@ -1,4 +1,4 @@
-//! The repositories that policies cover and their images, as the inputs of [`protocol::placement`]. No state.
+//! The repositories that policies cover and their images, as the inputs of [`protocol::placement`].
 //!
 //! All of it comes from records, so sites that have the same records have the same inventory, whatever they store.
 
@@ -56,9 +56,6 @@ pub(super) fn attached_to(tag: &Tag) -> Option<Digest> {
 
 impl Registry {
     /// The next repositories that a rule of the view is about, disabled rules included.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn covered_repositories(
         &self,
         view: &PlacementView,

@@ -1,4 +1,4 @@
-//! The matrix of images and sites: which image is wanted where, and which is held. No state.
+//! The matrix of images and sites: which image is wanted where, and which is held.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

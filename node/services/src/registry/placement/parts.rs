@@ -1,8 +1,8 @@
-//! The manifests and blobs that make an image whole: the one definition, for pushed and for cached images. It reads stored
-//! manifests and records, and fetches nothing. No state.
+//! The manifests and blobs that make an image whole: the one definition, for pushed and for cached images. It reads
+//! stored manifests and records, and fetches nothing.
 //!
-//! An image is whole for a platform when this site has its index, the child that a runtime of that platform chooses, and
-//! every blob of that child.
+//! An image is whole for a platform when this site has its index, the child that a runtime of that platform chooses,
+//! and every blob of that child.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The plan of policies, saved or not: what belongs where, what has to move, and what would be pruned. No state.
+//! The plan of policies, saved or not: what belongs where, what has to move, and what would be pruned.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Why an image belongs at some sites and not at others, in words. No state.
+//! Why an image belongs at some sites and not at others, in words.
 
 use std::collections::BTreeMap;
 

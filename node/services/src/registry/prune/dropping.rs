@@ -1,4 +1,4 @@
-//! Obtains promises for the unwanted blobs of a repository, and drops those that have enough. No state.
+//! Obtains promises for the unwanted blobs of a repository, and drops those that have enough.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! Which stored layers of a repository no policy wants at this site, and which images a policy selects. No state.
+//! Which stored layers of a repository no policy wants at this site, and which images a policy selects.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! Retention rules and immutability rules in Harbor's form, and back. No state.
+//! Retention rules and immutability rules in Harbor's form, and back.
 
 use std::collections::{BTreeMap, BTreeSet};
 

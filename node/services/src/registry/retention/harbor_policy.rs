@@ -1,4 +1,4 @@
-//! Harbor's retention policy and its immutability rules, as views on the governed kinds. No state.
+//! Harbor's retention policy and its immutability rules, as views on the governed kinds.
 //!
 //! A policy is all retention rules of a project with the project's schedule. Its id is the id of the project, so it can
 //! never be that of another one (CVE-2022-31670).
@@ -119,9 +119,6 @@ impl Registry {
     }
 
     /// Creates, replaces or (without `sent`) deletes the policy of a project, in one transaction.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn save_retention_policy(
         &self,
         permit: &ProjectPermit,
@@ -166,9 +163,6 @@ impl Registry {
     }
 
     /// Updates the immutability rule with this id, or creates one. Returns its id.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn save_harbor_immutable_rule(
         &self,
         permit: &ProjectPermit,

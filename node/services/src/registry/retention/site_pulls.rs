@@ -1,4 +1,4 @@
-//! The last pulls of a project's images at all sites that may hold it. Each site is asked when a run needs them. No state.
+//! The last pulls of a project's images at all sites that may hold it. Each site is asked when a run needs them.
 //!
 //! A site tells ages and not times, so a wrong clock there does not make a recent pull look old. An answer counts only
 //! when it is complete.

@@ -409,9 +409,6 @@ impl RepositoryJudging {
 
 impl Registry {
     /// What a run would do now. It writes nothing, and works at every site.
-    ///
-    /// # Errors
-    /// [`RetentionError`].
     pub async fn preview_retention(
         &self,
         permit: &ProjectPermit,

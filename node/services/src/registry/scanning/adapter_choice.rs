@@ -1,4 +1,4 @@
-//! Which scanner a project uses, and what may be asked about scanners beyond their records. No state.
+//! Which scanner a project uses, and what may be asked about scanners beyond their records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -147,9 +147,6 @@ impl Registry {
     }
 
     /// Asks a scanner what it can do.
-    ///
-    /// # Errors
-    /// [`ScannerError`].
     pub async fn scanner_metadata(&self, _: &SystemPermit, id: u32) -> Result<ScannerAdapterMetadata, ScannerError> {
         let scanner = self.directory.read(|book| existing(book, id))?;
         if id == BUILT_IN_SCANNER {
@@ -163,9 +160,6 @@ impl Registry {
     }
 
     /// Checks that a scanner answers this node: a stored one with trial changes, or one that the request describes.
-    ///
-    /// # Errors
-    /// [`ScannerError`].
     pub async fn ping_scanner(
         &self,
         permit: &SystemPermit,
@@ -186,9 +180,6 @@ impl Registry {
     }
 
     /// Makes a scanner the default, or the built-in one in its place.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn set_default_scanner(
         &self,
         permit: &SystemPermit,
@@ -203,9 +194,6 @@ impl Registry {
     }
 
     /// Gives a project a scanner of its own, or the default one again.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn choose_scanner(
         &self,
         permit: &ProjectPermit,

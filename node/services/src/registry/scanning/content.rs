@@ -1,4 +1,4 @@
-//! How scans read manifests and blobs, whether they are at this site, at another, or at an upstream. No state.
+//! How scans read manifests and blobs, whether they are at this site, at another, or at an upstream.
 
 use ground::workers::aside::wait_aside;
 use protocol::record::value::Value;

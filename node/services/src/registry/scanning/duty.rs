@@ -1,4 +1,4 @@
-//! What a project asks of scanners, and whether and with which engine this site can do it. No state.
+//! What a project asks of scanners, and whether and with which engine this site can do it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The referrers that scans leave beside an image: its SBOM, the full report and the signed statement. No state.
+//! The referrers that scans leave beside an image: its SBOM, the full report and the signed statement.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What people ask about scans: start one, stop it, its state and log, and the state of scanning at this site. No state.
+//! What people ask about scans: start one, stop it, its state and log, and the state of scanning at this site.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -119,9 +119,6 @@ impl Registry {
     }
 
     /// Scans an image, or each image of an index, without waiting for it.
-    ///
-    /// # Errors
-    /// [`ScanRefusal`].
     pub async fn begin_scan(
         &self,
         permit: &ProjectPermit,
@@ -156,9 +153,6 @@ impl Registry {
     }
 
     /// Stops the scans of an artifact at this site. A scan that has ended already is no error.
-    ///
-    /// # Errors
-    /// [`ScanRefusal`].
     pub async fn stop_scan(
         &self,
         permit: &ProjectPermit,
@@ -194,9 +188,6 @@ impl Registry {
     }
 
     /// The scan and the verdict of each image of an artifact.
-    ///
-    /// # Errors
-    /// [`ShelfError`].
     pub async fn scans_of_artifact(
         &self,
         permit: &ProjectPermit,
@@ -238,9 +229,6 @@ impl Registry {
     }
 
     /// The log of the latest scan with this report. `None`: the artifact has no such report.
-    ///
-    /// # Errors
-    /// [`ShelfError`].
     pub async fn scan_log(
         &self,
         permit: &ProjectPermit,
@@ -269,9 +257,6 @@ impl Registry {
     }
 
     /// The public key of this site's signed verdicts.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn verdict_key(&self) -> Result<VerdictKey, InternalFault> {
         Ok(VerdictKey { site: self.mesh.name(), public_key: self.statement_key().await?.public_pem() })
     }

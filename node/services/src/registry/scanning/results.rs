@@ -1,4 +1,4 @@
-//! What is kept of a scan: the verdict, if its findings changed, and the referrers. No state.
+//! What is kept of a scan: the verdict, if its findings changed, and the referrers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

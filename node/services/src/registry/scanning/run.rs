@@ -1,4 +1,4 @@
-//! Takes scans from the board and runs them. No state.
+//! Takes scans from the board and runs them.
 
 use std::sync::Arc;
 use std::time::Duration;

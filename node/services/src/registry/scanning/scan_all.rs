@@ -175,9 +175,6 @@ impl Registry {
     }
 
     /// Starts a scan of all images without waiting for it.
-    ///
-    /// # Errors
-    /// [`ScanRefusal`].
     pub async fn begin_scan_all(&self, permit: &SystemPermit, request: &Arc<str>) -> Result<(), ScanRefusal> {
         self.scannable_projects(None).await?;
         if self.scan_all_jobs().iter().any(|job| !job.state.has_ended()) {
@@ -245,9 +242,6 @@ impl Registry {
     }
 
     /// Sets that schedule. `label` is Harbor's type, such as `Daily`.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn schedule_scan_all(
         &self,
         permit: &SystemPermit,

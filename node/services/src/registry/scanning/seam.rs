@@ -1,4 +1,4 @@
-//! What an engine is asked for and gives back, and what others may know of a scan. No state.
+//! What an engine is asked for and gives back, and what others may know of a scan.
 
 use std::sync::Arc;
 

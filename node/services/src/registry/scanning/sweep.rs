@@ -1,4 +1,4 @@
-//! Finds the images that lack what their project asks for. No state.
+//! Finds the images that lack what their project asks for.
 
 use std::time::Duration;
 

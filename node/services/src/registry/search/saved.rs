@@ -49,9 +49,6 @@ impl Registry {
     }
 
     /// The caller's saved searches, by name.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn saved_searches(&self, sight: &Sight) -> Result<Vec<SavedSearch>, DirectoryError> {
         let Some(prefix) = self.saved_search_prefix(sight) else { return Ok(Vec::new()) };
         let rows = self.store.meta().locals(prefix).await?;
@@ -62,9 +59,6 @@ impl Registry {
     }
 
     /// Saves a search under a name, in place of one with that name. `None` deletes it.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn save_search(&self, sight: &Sight, name: &str, q: Option<String>) -> Result<(), DirectoryError> {
         let _turn = self.saving_search.lock().await;
         let saved = self.saved_searches(sight).await?;

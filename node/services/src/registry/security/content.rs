@@ -1,4 +1,4 @@
-//! What a manifest is to gates and scanners, and how they read it, whether it was pushed or is cached. No state.
+//! What a manifest is to gates and scanners, and how they read it, whether it was pushed or is cached.
 
 use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName};
 

@@ -82,9 +82,6 @@ impl Registry {
     }
 
     /// Denies a manifest or a blob in all projects; without a reason, lifts that.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn deny_digest(
         &self,
         permit: &AdminPermit,

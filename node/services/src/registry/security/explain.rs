@@ -1,4 +1,4 @@
-//! What gates and denials add to `why denied` and `why pull`. No state.
+//! What gates and denials add to `why denied` and `why pull`.
 
 use protocol::record::ScopeId;
 use protocol::{Reference, RepositoryName};
@@ -19,9 +19,6 @@ impl Registry {
     }
 
     /// Adds what gates and denials say to the explanation of a pull that the account's rights allow.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn explain_gates(
         &self,
         permit: &Permit<PullRight>,

@@ -239,9 +239,6 @@ impl Registry {
     }
 
     /// Adds what a listed tag waits for.
-    ///
-    /// # Errors
-    /// [`ManifestError`].
     pub async fn explain_held(&self, permit: &ProjectPermit, held: &mut HeldTagInfo) -> Result<(), ManifestError> {
         let at = held.repository.parse().ok().and_then(|name| self.any_rules(permit.project().scope, &name));
         if let Some((at, digest)) = at.as_ref().zip(held.digest) {

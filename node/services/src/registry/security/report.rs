@@ -1,4 +1,4 @@
-//! What the gates say of one image, or would say of a whole project. No state.
+//! What the gates say of one image, or would say of a whole project.
 
 use protocol::record::governed::GateMode;
 use protocol::{Digest, Reference, RepositoryName};
@@ -65,9 +65,6 @@ impl Registry {
     }
 
     /// Whether this site serves an image, with all its platforms, to an account that may only pull.
-    ///
-    /// # Errors
-    /// [`ManifestError`].
     pub async fn admission(
         &self,
         permit: &Permit<PullRight>,
@@ -90,9 +87,6 @@ impl Registry {
     }
 
     /// What this site would refuse if the gates of a project were enforced now: the next part of it.
-    ///
-    /// # Errors
-    /// [`ShelfError`].
     pub async fn dry_run(
         &self,
         permit: &ProjectPermit,

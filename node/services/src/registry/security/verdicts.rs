@@ -1,4 +1,4 @@
-//! Reads the verdicts of an image from the records. No state.
+//! Reads the verdicts of an image from the records.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Objections and signatures in words. No state.
+//! Objections and signatures in words.
 
 use protocol::pull_gate::{CountedFindings, GateObjection};
 use protocol::record::governed::TrustPurpose;

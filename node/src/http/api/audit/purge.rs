@@ -1,4 +1,4 @@
-//! Harbor's routes for purges of the audit log: a view on the jobs of the kind `audit-purge`. No state.
+//! Harbor's routes for purges of the audit log: a view on the jobs of the kind `audit-purge`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Images of other registries: fetched ahead, and what would be done at a pull. No state.
+//! Images of other registries: fetched ahead, and what would be done at a pull.
 
 use protocol::{Reference, RepositoryName};
 use wire::images::{PullExplanation, PullUpstream};

@@ -1,4 +1,4 @@
-//! The system's list of ignored vulnerabilities. It is stored in the form of a project's list. No state.
+//! The system's list of ignored vulnerabilities. It is stored in the form of a project's list.
 
 use wire::project::{CveAllowlist, CveAllowlistItem};
 

@@ -1,4 +1,4 @@
-//! Exports of findings as CSV. An export is absent for everybody but its owner. No state.
+//! Exports of findings as CSV. An export is absent for everybody but its owner.
 
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};

@@ -1,4 +1,4 @@
-//! Groups. No state.
+//! Groups.
 
 use super::{has_piece, id, piece};
 use crate::directory::{GroupEntry, LDAP_GROUP};

@@ -1,4 +1,4 @@
-//! Why someone may or may not do something. No state.
+//! Why someone may or may not do something.
 
 use protocol::{ProjectName, Reference, RepositoryName};
 

@@ -43,9 +43,6 @@ type Lists = Option<BTreeSet<u32>>;
 
 impl Reader {
     /// A page of what `filter` asks for.
-    ///
-    /// # Errors
-    /// [`AuditError`].
     pub fn page(
         &self,
         filter: &AuditFilter,
@@ -151,9 +148,6 @@ impl Reader {
     }
 
     /// One entry by its position.
-    ///
-    /// # Errors
-    /// [`AuditError`].
     pub fn get(&self, seq: u64) -> Result<Option<AuditEntry>, AuditError> {
         let mut looking = Looking { seen: 0, looked: 0, files: BTreeMap::new() };
         match self.place(seq)? {

@@ -1,4 +1,4 @@
-//! Content that records name and that may be only at other sites: charged to the quota, and found by its digest. No state.
+//! Content that records name and that may be only at other sites: charged to the quota, and found by its digest.
 //!
 //! A row counts the manifests of one repository that claim a digest with one length, so a shared layer takes one row. A
 //! project is charged the least length claimed for a digest, and the real one once the bytes are stored here.

@@ -1,4 +1,4 @@
-//! Pruning within one write transaction: see [`crate::meta::prune`]. No state.
+//! Pruning within one write transaction: see [`crate::meta::prune`].
 
 use std::collections::BTreeSet;
 

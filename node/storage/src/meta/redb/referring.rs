@@ -1,4 +1,4 @@
-//! Which manifests speak about another, read from the keys of their rows alone. No state.
+//! Which manifests speak about another, read from the keys of their rows alone.
 
 use protocol::{Digest, RepositoryName};
 

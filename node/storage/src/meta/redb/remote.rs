@@ -1,7 +1,7 @@
-//! The rows of remote manifests ([`crate::meta::RemoteManifests`]), made from their records. No state.
+//! The rows of remote manifests ([`crate::meta::RemoteManifests`]), made from their records.
 //!
-//! A site has them for every image of its projects, so they are few and small: one in `absent`, one on the shelf or among
-//! the referrers, and the [`super::claims`]. The row in `absent` is empty while no record describes the manifest.
+//! A site has them for every image of its projects, so they are few and small: one in `absent`, one on the shelf or
+//! among the referrers, and the [`super::claims`]. The row in `absent` is empty while no record describes the manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;

@@ -1,4 +1,4 @@
-//! The rules that a replication policy must meet to be saved. No state.
+//! The rules that a replication policy must meet to be saved.
 
 use std::collections::BTreeSet;
 

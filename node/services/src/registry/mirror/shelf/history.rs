@@ -1,5 +1,5 @@
-//! The earlier versions of cached tags. A site falls back to them until the newest version is whole, so they are evicted
-//! late. The registry decides when one is no longer needed. No state of its own.
+//! The earlier versions of cached tags. A site falls back to them until the newest version is whole, so they are
+//! evicted late. The registry decides when one is no longer needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

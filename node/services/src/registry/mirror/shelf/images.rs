@@ -1,5 +1,5 @@
-//! What a cache holds as people look at it: repositories, and the images in them. And what goes with an image that somebody
-//! deletes. No state of its own.
+//! What a cache holds as people look at it: repositories, and the images in them. And what goes with an image that
+//! somebody deletes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

@@ -1,7 +1,8 @@
-//! The memory that the shelf may take. It is counted in entries: a piece of content, a repository that has it, a descriptor of
-//! a manifest, and two for a tag. No state of its own.
+//! The memory that the shelf may take. It is counted in entries: a piece of content, a repository that has it, a
+//! descriptor of a manifest, and two for a tag.
 //!
-//! Above its share a cache is evicted from. Until that has happened it takes no large manifest, and a quarter more of the rest.
+//! Above its share a cache is evicted from. Until that has happened it takes no large manifest, and a quarter more of
+//! the rest.
 
 use std::collections::BTreeSet;
 
