@@ -1,8 +1,8 @@
-//! How this node proves who it is with each request: name and password, or a token that the registry's token service gives
-//! out (Docker's token authentication; OAuth2 for identity tokens). Owns the tokens, in memory, until they lapse.
+//! Authentication to an upstream: name and password, or a token from the registry's token service (Docker's token
+//! authentication; OAuth2 for identity tokens). Caches the tokens in memory until they expire.
 //!
-//! What a registry says is taken for what it is: the word of somebody who would like to have the credentials. They go to
-//! the registry itself, or to a realm on a host that was allowed.
+//! Challenges are untrusted, since a registry may try to obtain the credentials. They are sent only to the registry
+//! itself, or to a realm on an allowed host.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -27,27 +27,28 @@ use super::place::{RemoteOrigin, RemoteUrl, encode};
 use super::pool::{Answer, Pool, Question, Size};
 use super::terms::Login;
 
-/// Longest token that is taken: more does not fit into the headers other servers read.
+/// The longest accepted token. A longer one exceeds the header limits of other servers.
 const MAX_TOKEN: usize = 16 * 1024;
-/// Largest answer of a token service.
+/// The largest response of a token service.
 const MAX_ANSWER: u64 = 64 * 1024;
-/// Most scopes tokens are kept for. Above it all are forgotten, which costs a request each.
+/// The most scopes with cached tokens. Above it the cache is cleared, which costs one request per scope.
 const MAX_SCOPES: usize = 1024;
-/// What a token without a time is good for, as the specification has it; nobody may say less either.
+/// The default lifetime of a token according to the specification, and also the minimum.
 const SHORTEST: Duration = Duration::from_secs(60);
-/// Longest time a token is used, whatever it says.
+/// The longest time a token is used, regardless of its stated lifetime.
 const LONGEST: Duration = Duration::from_secs(3600);
-/// A token is not used in its last moments: it has to arrive while it counts.
+/// A token is not used this close to its expiry, so that it is still valid on arrival.
 const MARGIN: Duration = Duration::from_secs(5);
-/// How long a login that was not taken is not shown again for the same: some lock an account after a few wrong ones.
+/// The time before a rejected login is retried for the same scope. Some registries lock an account after a few
+/// failures.
 const DENIED: Duration = Duration::from_secs(60);
-/// Longest scope that is taken over from a challenge.
+/// The longest scope accepted from a challenge.
 const MAX_SCOPE: usize = 256;
 
-/// Actions on a repository that read: the usual one, and what Azure's registry wants for lists of tags.
+/// Read actions on a repository: the usual one, and the one that Azure's registry requires for tag lists.
 const READING: [&str; 2] = ["pull", "metadata_read"];
 
-/// What the registry asked for last.
+/// The authentication scheme of the registry's last challenge.
 #[derive(Debug)]
 enum Scheme {
     Basic,
@@ -60,7 +61,7 @@ struct Token {
     until: Duration,
 }
 
-/// A no, which counts for this login until its time is over.
+/// A cached rejection, which applies to this login until it expires.
 #[derive(Debug)]
 struct Refusal {
     login: Option<Login>,
@@ -69,7 +70,7 @@ struct Refusal {
 }
 
 impl Refusal {
-    /// Why there is no use in showing this login now.
+    /// Returns the cached error if it still applies to this login.
     fn of(&self, login: Option<&Login>, now: Duration) -> Option<UpstreamError> {
         let left = self.until.checked_sub(now).filter(|left| !left.is_zero() && self.login.as_ref() == login)?;
         let mut why = self.why.clone();
@@ -80,14 +81,14 @@ impl Refusal {
     }
 }
 
-/// What is known of one scope.
+/// The cached token or rejection of one scope.
 #[derive(Debug)]
 enum Known {
     Token(Token),
     Refusal(Refusal),
 }
 
-/// One scope's token. Whoever comes while it is asked for waits for it.
+/// The cache entry of one scope. Concurrent callers wait while its token is requested.
 type Kept = Arc<tokio::sync::Mutex<Option<Known>>>;
 
 /// The tokens for one upstream.
@@ -98,7 +99,7 @@ pub(super) struct Tokens {
     guards: Guards,
     scheme: Mutex<Option<Arc<Scheme>>>,
     kept: Mutex<BTreeMap<String, Kept>>,
-    /// The token service that wants fewer requests.
+    /// The token service that is rate-limiting this node.
     limited: Mutex<Option<(RemoteOrigin, Refusal)>>,
 }
 
@@ -108,8 +109,8 @@ impl Tokens {
         Self { origin, keyring, clock, guards, scheme, kept, limited }
     }
 
-    /// What to send along with a request for `scope`, as far as the registry has said that it wants anything. `refused`:
-    /// what was sent before and was not enough.
+    /// Returns the authorization header for `scope`, if the registry has demanded one. `refused` is the header that was
+    /// just rejected.
     pub(super) async fn authorization(
         &self,
         pool: &Arc<Pool>,
@@ -134,7 +135,7 @@ impl Tokens {
                 refused.is_some() || self.limited.lock().unwrap_or_else(PoisonError::into_inner).is_some()
             }
         };
-        // Another login counts at once.
+        // A changed login takes effect at once.
         let login = self.keyring.login(place, was_refused).await?;
         if let Some(Known::Refusal(refusal)) = &*kept
             && let Some(why) = refusal.of(login.as_ref(), now)
@@ -142,7 +143,7 @@ impl Tokens {
             return Err(why);
         }
         let Scheme::Bearer { realm, service, .. } = &*scheme else {
-            // Harbor answers a token that is not enough by asking for the password. That token is not shown again.
+            // Harbor responds to an insufficient token with a password challenge. That token is not sent again.
             if matches!(*kept, Some(Known::Token(_))) {
                 *kept = None;
             }
@@ -163,8 +164,8 @@ impl Tokens {
         }
     }
 
-    /// Takes note that the registry itself did not take what it was shown. A token may only have grown old; name and password
-    /// are wrong, or not enough.
+    /// Records that the registry itself rejected the credentials. A token may only have expired; name and password are
+    /// wrong or insufficient.
     pub(super) async fn not_taken(&self, scope: &str, shown: &HeaderValue, why: UpstreamError) {
         let is_basic =
             matches!(self.scheme.lock().unwrap_or_else(PoisonError::into_inner).as_deref(), Some(Scheme::Basic));
@@ -175,7 +176,7 @@ impl Tokens {
         }
     }
 
-    /// Forgets all tokens and refusals, because the login has gained rights.
+    /// Clears all tokens and rejections, because the login has gained rights.
     pub(super) fn forget(&self) {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
@@ -188,14 +189,14 @@ impl Tokens {
         Arc::clone(kept.entry(scope.to_owned()).or_default())
     }
 
-    /// Takes note of what a 401 asks for. `false`: of nothing this node could do.
+    /// Records the challenge of a 401. Returns `false` if it has none that this node supports.
     pub(super) fn challenged(&self, headers: &HeaderMap) -> Result<bool, UpstreamError> {
         let scheme = match Challenge::read(headers) {
             None => return Ok(false),
             Some(Challenge::Basic) => Scheme::Basic,
             Some(Challenge::Bearer { realm, service, scope }) => {
-                // A scope of what the specification names is ours to say: a challenge could ask for more than the request
-                // needs, and what one request needs says nothing about the next.
+                // We choose the standard scopes ourselves: a challenge could ask for more than the request needs, and
+                // one request's scope does not apply to the next.
                 let ours = |scope: &str| ["repository:", "registry:"].iter().any(|known| scope.starts_with(known));
                 let scope = scope.filter(|scope| scope.len() <= MAX_SCOPE && !ours(scope));
                 Scheme::Bearer { realm: self.realm(&realm)?, service, scope }
@@ -205,7 +206,7 @@ impl Tokens {
         Ok(true)
     }
 
-    /// Whether a 401 says what would help; of this registry (`is_home`) it is noted.
+    /// Returns whether a 401 has a usable challenge, and records it if it came from this registry (`is_home`).
     pub(super) fn challenged_by(&self, headers: &HeaderMap, is_home: bool) -> Result<bool, UpstreamError> {
         if is_home { self.challenged(headers) } else { Ok(Challenge::read(headers).is_some()) }
     }
@@ -215,13 +216,13 @@ impl Tokens {
         Ok(self.keyring.login(&self.origin, false).await?.as_ref().and_then(basic))
     }
 
-    /// Whether this node is nobody at this registry.
+    /// Whether this node has no login for this registry.
     pub(super) async fn is_anonymous(&self) -> Result<bool, UpstreamError> {
         Ok(self.keyring.login(&self.origin, false).await?.is_none())
     }
 
-    /// The scope that a 401 asks for, where it is of the same repository and to read, and yet another than the usual one: some
-    /// registries have an action of their own for lists of tags.
+    /// Returns the scope of a 401 if it is a nonstandard read scope of the same repository. Some registries have a
+    /// separate action for tag lists.
     pub(super) fn reading(headers: &HeaderMap, repository: &str) -> Option<String> {
         let Some(Challenge::Bearer { scope: Some(scope), .. }) = Challenge::read(headers) else { return None };
         let actions = scope.strip_prefix("repository:")?.strip_prefix(repository)?.strip_prefix(':')?;
@@ -229,8 +230,8 @@ impl Tokens {
         (reads && scope.len() <= MAX_SCOPE).then_some(scope)
     }
 
-    /// What to show at another registry that this one leads to: a token as anybody gets it there. Nothing that is known here
-    /// goes along. `None`: it asks for something else.
+    /// Fetches an anonymous token for another registry that this one redirects to, without sending any local
+    /// credentials. `None`: it demands another scheme.
     pub(super) async fn visiting(
         &self,
         pool: &Arc<Pool>,
@@ -252,7 +253,7 @@ impl Tokens {
         Ok(Some(self.ask(pool, &realm, service.as_deref(), &scope, None).await?.header))
     }
 
-    /// The place tokens are asked for at, when it is one this upstream may send us to.
+    /// Parses the token service's URL and checks that this upstream may direct us there.
     fn realm(&self, text: &str) -> Result<RemoteUrl, UpstreamError> {
         let realm =
             RemoteUrl::parse(text).ok_or_else(|| hostile(&self.origin, UpstreamViolation::Unreadable("realm")))?;
@@ -267,7 +268,7 @@ impl Tokens {
         Err(hostile(&self.origin, fault))
     }
 
-    /// Asks for a token, unless the service said that it wants to be left alone.
+    /// Requests a token, unless the service is rate-limiting us.
     async fn ask(
         &self,
         pool: &Arc<Pool>,
@@ -307,7 +308,7 @@ impl Tokens {
         } else {
             let mut place = realm.clone();
             let mut next = if place.path.contains('?') { '&' } else { '?' };
-            // An empty scope is none, and some services refuse it.
+            // An empty scope is omitted, because some services reject it.
             let scopes = scope.split(' ').map(|scope| ("scope", Some(scope).filter(|scope| !scope.is_empty())));
             for (name, value) in std::iter::once(("service", service)).chain(scopes) {
                 if let Some(value) = value {
@@ -322,7 +323,7 @@ impl Tokens {
             headers.extend(login.and_then(basic).map(|pair| (AUTHORIZATION, pair)));
             let question = Question { method: Method::GET, headers, body: Bytes::new(), size: Size::Small };
             let answer = pool.ask(&place, &question).await?;
-            // Some services speak OAuth2 alone.
+            // Some services support only OAuth2.
             if matches!(answer.status(), StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) && login.is_some() {
                 answer.leave().await;
                 pool.ask(realm, &by_post(service, scope, login)).await?
@@ -355,7 +356,7 @@ impl Tokens {
         Ok(Token { header, until: since.saturating_add(time.saturating_sub(MARGIN)) })
     }
 
-    /// Why there is no token.
+    /// Maps a failed response of the token service to an error.
     fn refused(&self, answer: &Answer) -> UpstreamError {
         let (host, status) = (answer.origin().host().into(), answer.status().as_u16());
         let after = retry_after(&answer.head.headers, self.clock.now(), self.guards.has(Guard::Wait));
@@ -369,7 +370,7 @@ impl Tokens {
     }
 }
 
-/// What a token service says. Its other members say nothing to us.
+/// The fields that we use of a token service's response.
 #[derive(Deserialize)]
 struct Said {
     token: Option<String>,
@@ -377,7 +378,7 @@ struct Said {
     expires_in: Option<u64>,
 }
 
-/// Name and password as a header; an identity token is none.
+/// Encodes name and password as a header. `None` for an identity token.
 fn basic(login: &Login) -> Option<HeaderValue> {
     let Login::Password { name, secret } = login else { return None };
     let pair = BASE64_STANDARD.encode(format!("{name}:{}", secret.reveal()));
@@ -386,7 +387,7 @@ fn basic(login: &Login) -> Option<HeaderValue> {
     Some(header)
 }
 
-/// The request of OAuth2 (Docker's "Token Authentication with OAuth2").
+/// Builds the OAuth2 request (Docker's "Token Authentication with OAuth2").
 fn by_post(service: Option<&str>, scope: &str, login: Option<&Login>) -> Question {
     let mut form = String::from("client_id=portolan");
     let mut add = |name: &str, value: &str| {

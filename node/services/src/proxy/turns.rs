@@ -1,4 +1,4 @@
-//! The order in which parties use one upstream's connections and its rate of requests. State: the three lines.
+//! Fair queuing of tenants for one upstream's connections and request rate. State: the three queues.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
 pub(super) struct Turns {
     small: WorkSlots,
     large: WorkSlots,
-    /// One place, for the request that the rate allows next.
+    /// A single slot, for the next request that the rate limit allows.
     rate: WorkSlots,
 }
 
@@ -21,13 +21,13 @@ impl Turns {
     pub(super) fn new(limits: &Limits) -> Self {
         let (small, large) = split_connections(limits);
         let line = |places, each| WorkSlots::new(WorkLimits::for_pulls(places, each));
-        // A layer can take minutes, so one party leaves a quarter of their connections free.
+        // A layer can take minutes, so one tenant must leave a quarter of the large connections free.
         Self { small: line(small, small), large: line(large, large - large / 4), rate: line(1, 1) }
     }
 }
 
 impl Inner {
-    /// Waits until a party may use a connection. The turn covers a question's token requests and redirects too.
+    /// Waits until a tenant may use a connection. The slot also covers the request's token requests and redirects.
     pub(super) async fn turn(&self, party: Party, size: Size) -> Result<WorkSlot, UpstreamError> {
         let limit = self.terms.patience.turn;
         match size {
@@ -36,7 +36,7 @@ impl Inner {
         }
     }
 
-    /// Waits until the rate allows a request of this party.
+    /// Waits until the rate limit allows a request of this tenant.
     pub(super) async fn keep_pace(&self, party: Party) -> Result<(), UpstreamError> {
         if self.terms.limits.requests_per_minute == 0 {
             return Ok(());
@@ -44,7 +44,7 @@ impl Inner {
         let longest = self.terms.patience.turn;
         let _next = self.wait_in(&self.turns.rate, party, longest).await?;
         let now = self.seams.clock.monotonic();
-        // The request counts only after the wait, so a caller that hangs up uses nothing of the rate.
+        // The request is counted only after the wait, so a caller that disconnects does not use up the rate.
         let mut preview = *self.requests.lock().unwrap_or_else(PoisonError::into_inner);
         let wait =
             preview.take_within(now, 1, longest).ok_or_else(|| late(&self.terms.origin, Stage::Turn, longest))?;

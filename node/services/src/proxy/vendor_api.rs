@@ -11,13 +11,13 @@ use super::terms::{UpstreamCredentials, UpstreamTerms};
 use super::writing::bare;
 use super::{UpstreamClient, UpstreamSeams};
 
-/// The most bytes of an answer.
+/// The largest response, in bytes.
 const MAX_ANSWER: u64 = 64 * 1024;
 
 /// A client for one API host.
 pub(super) struct VendorApi(UpstreamClient);
 
-/// A `POST` with a body of this type.
+/// Builds a `POST` with a body of this type.
 pub(super) fn post(content_type: &'static str, body: String) -> Question {
     let mut question = Question { body: body.into(), ..bare(Method::POST) };
     question.headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
@@ -25,7 +25,7 @@ pub(super) fn post(content_type: &'static str, body: String) -> Question {
 }
 
 impl VendorApi {
-    /// A client with the proxy, certificates and timeouts of `terms`, and without their login.
+    /// Creates a client with the proxy, certificates and timeouts of `terms`, but without their login.
     pub(super) async fn open(
         origin: RemoteOrigin,
         terms: &UpstreamTerms,
@@ -37,7 +37,7 @@ impl VendorApi {
         Ok(Self(client.map_err(|lost| UpstreamError::Terms(lost.to_string()))??))
     }
 
-    /// The status and the body of the answer. 429 and the server's own failures are errors.
+    /// Sends a request and returns the response's status and body. 429 and server errors are errors.
     pub(super) async fn ask(&self, path: &str, question: &Question) -> Result<(StatusCode, Bytes), UpstreamError> {
         let inner = &*self.0.0;
         let place = RemoteUrl::new(inner.terms.origin.clone(), path.to_owned());

@@ -1,4 +1,4 @@
-//! Waits that end. No state: the clock is the node's.
+//! Timeouts on the node's clock.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use protocol::seam::Clock;
 use super::error::{Stage, UpstreamError};
 use super::place::RemoteOrigin;
 
-/// What `work` gives, if that is within `limit`.
+/// Runs `work` with a timeout of `limit`.
 pub(super) async fn within<T>(
     clock: &dyn Clock,
     who: &RemoteOrigin,

@@ -1,6 +1,6 @@
-//! Requests that change an upstream: tokens with the right to write, redirects, and refusals in the registry's words.
-//! The login and its tokens go to the upstream's own origin only. Nothing is repeated here: the caller knows what is safe
-//! to repeat.
+//! Write requests to an upstream: tokens with write access, redirects, and the registry's rejection messages. The login
+//! and its tokens go only to the upstream's own origin. Nothing is retried here, because only the caller knows what is
+//! safe to retry.
 
 use std::sync::PoisonError;
 
@@ -15,22 +15,22 @@ use super::name::RemoteName;
 use super::place::RemoteUrl;
 use super::pool::{Answer, Question, Size};
 
-/// The most bytes of a refusal that are read, and the most characters of it that are kept.
+/// The most bytes read of a rejection, and the most characters kept of it.
 const MAX_REFUSAL: u64 = 64 * 1024;
 const MAX_REASON: usize = 300;
 
-/// Why an upstream was not changed.
+/// A failed write to an upstream.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum UpstreamWriteError {
-    /// It gave no usable answer.
+    /// The upstream gave no usable response.
     #[error(transparent)]
     Upstream(#[from] UpstreamError),
-    /// It said no.
+    /// The upstream rejected the request.
     #[error("{host} refuses ({status}): {reason}")]
     Refused {
-        /// Who.
+        /// The host that rejected it.
         host: String,
-        /// The status of its answer.
+        /// The response's status.
         status: u16,
         /// Its reason, as one short line.
         reason: String,
@@ -42,12 +42,12 @@ pub(super) fn bare(method: Method) -> Question {
     Question { method, headers: HeaderMap::new(), body: Bytes::new(), size: Size::Small }
 }
 
-/// Another server's words, bounded and without control characters.
+/// Truncates another server's message and strips control characters.
 pub(super) fn short_line(text: &str) -> String {
     text.chars().take(MAX_REASON).filter(|c| !c.is_control()).collect()
 }
 
-/// The error for an answer with an unexpected status.
+/// Builds the error for a response with an unexpected status.
 pub(super) async fn refusal(answer: Answer) -> UpstreamWriteError {
     let (host, status) = (answer.origin().host().to_owned(), answer.status());
     let body = answer.whole(MAX_REFUSAL).await.unwrap_or_default();
@@ -67,7 +67,7 @@ pub(super) async fn refusal(answer: Answer) -> UpstreamWriteError {
     UpstreamWriteError::Refused { host, status: status.as_u16(), reason }
 }
 
-/// Where the `Location` of an answer leads, under the rules for redirects. It may be the same place again.
+/// Resolves a response's `Location` under the rules for redirects. The result may be the same URL.
 pub(super) fn location(answer: &Answer, from: &RemoteUrl) -> Result<Option<RemoteUrl>, UpstreamError> {
     let Some(location) = answer.header(LOCATION.as_str())? else { return Ok(None) };
     let next = from.follow(location).map_err(|fault| answer.fault(fault))?;
@@ -81,7 +81,7 @@ pub(super) fn location(answer: &Answer, from: &RemoteUrl) -> Result<Option<Remot
 }
 
 impl UpstreamClient {
-    /// The place of a path below a repository.
+    /// Returns the URL of a path below a repository.
     pub(super) fn below(&self, repository: &RemoteName, path: &str) -> RemoteUrl {
         RemoteUrl::new(self.0.terms.origin.clone(), format!("/v2/{}/{path}", self.0.remote(repository)))
     }
@@ -91,7 +91,7 @@ impl UpstreamClient {
         format!("repository:{}:{actions}", self.0.remote(repository))
     }
 
-    /// What to show at a place: nothing, unless it is the upstream itself.
+    /// Returns the authorization header for a URL. `None` for any origin but the upstream's own.
     pub(super) async fn shown_at(&self, place: &RemoteUrl, scope: &str) -> Result<Option<HeaderValue>, UpstreamError> {
         if place.origin != self.0.terms.origin {
             return Ok(None);
@@ -99,7 +99,7 @@ impl UpstreamClient {
         self.0.tokens.authorization(&self.0.pool, scope, None).await
     }
 
-    /// Sends a request whose body is in memory. Returns the answer and the place that gave it. A refusal is an answer.
+    /// Sends a request whose body is in memory. Returns the response, even a rejection, and the URL that it came from.
     pub(super) async fn write(
         &self,
         scope: &str,
@@ -132,7 +132,7 @@ impl UpstreamClient {
             match answer.status().as_u16() {
                 401 if is_home && !was_challenged && inner.tokens.challenged(&answer.head.headers)? => {
                     was_challenged = true;
-                    // The token service may need this connection's turn.
+                    // The token request may need this connection's slot.
                     answer.leave().await;
                     shown = inner.tokens.authorization(&inner.pool, scope, shown.as_ref()).await?;
                 }
@@ -147,7 +147,7 @@ impl UpstreamClient {
         }
     }
 
-    /// Turns 429 and the server's own errors into errors. A 401 or 403 stays an answer, because its body says why.
+    /// Turns 429 and server errors into errors. A 401 or 403 stays a response, because its body has the reason.
     pub(super) fn unless_failing(&self, answer: Answer) -> Result<Answer, UpstreamError> {
         if !matches!(answer.status().as_u16(), 401 | 403) {
             self.0.judge(&answer)?;
@@ -155,7 +155,7 @@ impl UpstreamClient {
         Ok(answer)
     }
 
-    /// Counts the end of a request for the upstream's health.
+    /// Records a request's outcome in the upstream's health.
     pub(super) fn note_outcome(&self, error: Option<&UpstreamError>) {
         match error {
             Some(error) => self.0.note(self.1, error),
@@ -165,7 +165,7 @@ impl UpstreamClient {
     }
 }
 
-/// Whether a redirect stays at the registry. One to its storage answers a `HEAD` already: the blob is there.
+/// Whether a redirect stays within the registry. A redirect to its storage already answers a `HEAD`: the blob exists.
 fn is_redirect_within(answer: &Answer, place: &RemoteUrl) -> bool {
     location(answer, place).is_ok_and(|next| next.is_some_and(|next| next.origin == place.origin))
 }

@@ -1,4 +1,4 @@
-//! Access keys: who may create, list and delete them.
+//! Creating, listing and deleting access keys.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,6 @@ use crate::auth::{ClientSecret, PrincipalKind, SHORTEST_KEY, new_access_key, rob
 use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, UserEntry};
 use crate::policy::{KeyPermit, PersonPermit, rights};
 
-/// A day.
 pub(super) const DAY: Duration = Duration::from_secs(86_400);
 const DEFAULT_DAYS: u32 = 90;
 const MOST_DAYS: u32 = 366;
@@ -31,7 +30,7 @@ const WORDS: [(KeyAccess, &str); 5] = [
     (KeyAccess::Session, "session"),
 ];
 
-/// Whether the answer to a request may name the project with this scope.
+/// Whether a response may name the project with this scope.
 type MayName<'a> = &'a (dyn Fn(Option<&ScopeId>) -> bool + Sync);
 
 fn account(book: &DirectorySnapshot, user: u32) -> Result<&UserEntry, DirectoryError> {
@@ -55,7 +54,7 @@ fn read_life(text: Option<&str>) -> Result<Duration, DirectoryError> {
     Ok(life)
 }
 
-/// The scopes of projects that the owner knows of. A hidden project is refused like an absent one.
+/// Resolves project names to scopes. A project hidden from the owner is rejected like a missing one.
 fn read_projects(
     book: &DirectorySnapshot,
     owner: u32,
@@ -102,7 +101,7 @@ impl NewKey {
 }
 
 impl Registry {
-    /// The keys of a person.
+    /// Lists a user's keys.
     ///
     /// # Errors
     /// [`DirectoryError::Absent`].
@@ -150,7 +149,7 @@ impl Registry {
         self.directory.change(&self.act(permit.actor(), request), create).await
     }
 
-    /// Deletes a key. Registry tokens that were issued for it end too.
+    /// Deletes a key, which also invalidates the registry tokens issued for it.
     pub async fn delete_access_key(
         &self,
         permit: &PersonPermit,
@@ -161,7 +160,7 @@ impl Registry {
         self.directory.change(&self.act(permit.actor(), request), delete).await
     }
 
-    /// Whether an account can have a CLI secret: as in Harbor, only people of an OIDC provider.
+    /// Whether an account can have a CLI secret. As in Harbor, only OIDC users can.
     #[must_use]
     pub fn has_cli_secret(&self, permit: &PersonPermit) -> bool {
         let source = self.directory.read(|book| Some(book.user_by_id(permit.user())?.is.outside.as_ref()?.source));

@@ -16,11 +16,11 @@ const CREATE_TAG: Permission = Permission::new(Resource::Tag, Verb::Create);
 const PUSH: Permission = Permission::new(Resource::Repository, Verb::Push);
 const DELETE_TAG: Permission = Permission::new(Resource::Tag, Verb::Delete);
 
-/// How far accessories of accessories are followed.
+/// The maximum depth to which nested accessories are followed.
 const MAX_DEPTH: usize = 4;
 
 impl Registry {
-    /// Makes a tag for an artifact: its parts are fetched, and its manifest is published again under one more name.
+    /// Creates a tag for an artifact: fetches its parts and republishes its manifest under the new tag.
     ///
     /// # Errors
     /// [`ShelfError::UnknownArtifact`]; [`ShelfError::TagExists`], whatever the tag names; [`ShelfError::OfAnother`].
@@ -35,17 +35,17 @@ impl Registry {
         proven(permit, CREATE_TAG, name)?;
         self.is_own(name)?;
         let stored = self.pushed_manifest(name, reference).await?.ok_or(ShelfError::UnknownArtifact)?;
-        // Of two who ask at once one makes it: whether it is there is found by the transaction that writes it.
+        // Only one of two concurrent requests succeeds: the transaction that writes the tag checks whether it exists.
         match self.publish_stored(permit, name, stored, (vec![tag], true), None, request).await {
             Err(ShelfError::Manifest(ManifestError::TagExists(tag))) => Err(ShelfError::TagExists(tag)),
             done => done,
         }
     }
 
-    /// Points a tag at a manifest of the repository in one step, as a push of that manifest under the tag would.
+    /// Atomically points a tag at a manifest of the repository, as a push of that manifest under the tag would.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::OfAnother`]; what a push is refused for.
+    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::OfAnother`]; any error of a push.
     pub async fn set_tag(
         &self,
         permit: &ProjectPermit,
@@ -61,8 +61,8 @@ impl Registry {
             .await
     }
 
-    /// Publishes in `name` a manifest that is here already, in this or another repository, under tags that may have to
-    /// be new. `source_pushed`: for a copy, the time that gives its age.
+    /// Publishes a stored manifest of this or another repository in `name`, optionally requiring the tags to be new.
+    /// `source_pushed`: for a copy, the time that determines its age.
     pub(super) async fn publish_stored(
         &self,
         permit: &ProjectPermit,
@@ -128,8 +128,9 @@ impl Registry {
         }
     }
 
-    /// Deletes an artifact with its tags, what speaks about it, and the children of an index that have no tag of their
-    /// own. What another index keeps alive keeps what speaks about it. A cache lets go of it; the next pull brings it again.
+    /// Deletes an artifact with its tags, its accessories and the untagged children of an index. A manifest that
+    /// another index still needs keeps its accessories. A proxy cache evicts the artifact, and the next pull fetches it
+    /// again.
     ///
     /// # Errors
     /// [`ShelfError::UnknownArtifact`]; [`ShelfError::Needed`] for the child of an index; [`ShelfError::NotHome`].
@@ -179,7 +180,7 @@ impl Registry {
         Ok(())
     }
 
-    /// What goes with an artifact: what speaks about it, and its children that have no tag.
+    /// Returns the manifests to delete with an artifact: its accessories and its untagged children.
     async fn goes_along(&self, name: &RepositoryName, digest: &Digest) -> Result<Vec<Digest>, ShelfError> {
         let mut goes = self.about(name, digest, MAX_ACCESSORIES).await?;
         for child in self.parts_named(name, digest).await?.1 {

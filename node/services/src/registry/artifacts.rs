@@ -1,4 +1,4 @@
-//! Artifacts as people look at them: listed, with what their manifests and configs say, their tags and accessories.
+//! Artifact listings, with details from manifests and configs, tags and accessories.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,81 +18,80 @@ use storage::meta::{
 };
 use storage::store::SmallBlobRead;
 
-/// To see artifacts in a list.
+/// The permission to list artifacts.
 pub const LIST_ARTIFACTS: Permission = Permission::new(Resource::Artifact, Verb::List);
-/// To see one.
+/// The permission to read one artifact.
 pub const READ_ARTIFACT: Permission = Permission::new(Resource::Artifact, Verb::Read);
 pub(super) const LIST_TAGS: Permission = Permission::new(Resource::Tag, Verb::List);
 const LIST_ACCESSORIES: Permission = Permission::new(Resource::Accessory, Verb::List);
 const READ_ADDITION: Permission = Permission::new(Resource::ArtifactAddition, Verb::Read);
 
-/// Most artifacts, or tags, looked through for one answer: some tens of megabytes.
+/// The most artifacts or tags scanned for one response, which take some tens of megabytes.
 pub const MAX_LOOKED: usize = 50_000;
 
-/// Most accessories of one artifact that are shown, or deleted with it.
+/// The most accessories of one artifact that are listed, or deleted with it.
 pub(super) const MAX_ACCESSORIES: usize = 1000;
 
-/// What of an artifact is to be shown.
+/// The optional parts of an artifact to include.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArtifactExtras {
     /// Its tags.
     pub tags: bool,
     /// Its labels.
     pub labels: bool,
-    /// What speaks about it.
+    /// Its accessories.
     pub accessories: bool,
 }
 
-/// An artifact with what is known of it.
+/// An artifact with its details.
 #[derive(Clone, Debug)]
 pub struct Artifact {
-    /// What its row says.
+    /// Its stored row.
     pub view: ArtifactView,
-    /// Where it is.
+    /// Its repository.
     pub repository: Arc<RepositoryView>,
-    /// The tags that name it: all, or where an answer would be too long the first hundred.
+    /// Its tags, or only the first hundred if the response would be too long.
     pub tags: Vec<TagView>,
-    /// Which of them are immutable.
+    /// The immutable ones among its tags.
     pub immutable: protocol::view::ImmutableTags,
-    /// What its manifest and its config say.
+    /// The details from its manifest and config.
     pub described: Described,
-    /// What speaks about it, the first hundred of them.
+    /// Its first hundred accessories.
     pub accessories: Vec<ArtifactView>,
     /// Its labels, by id.
     pub labels: Vec<LabelEntry>,
-    /// For a copy: when it was pushed or built at its source.
+    /// For a copy: the time it was pushed or built at its source.
     pub source_pushed: Option<protocol::Timestamp>,
 }
 
-/// Which artifacts are looked through, and what is to be known of each.
+/// A list query: the artifacts to scan and the fields to load for each.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Survey {
-    /// Every manifest; otherwise those that stand for themselves.
+    /// Whether to include every manifest, or only top-level artifacts.
     pub all: bool,
-    /// Their tags.
+    /// Whether to load tags.
     pub tags: bool,
-    /// Their types, for which their manifests are read.
+    /// Whether to load types, which requires reading the manifests.
     pub types: bool,
-    /// Their artifact types, which are known of stored manifests.
+    /// Whether to load artifact types, which are known for stored manifests.
     pub artifact_types: bool,
 }
 
-/// An artifact that is looked at, to see whether it is wanted.
+/// An artifact to be matched against a filter.
 #[derive(Clone, Debug)]
 pub struct Candidate {
-    /// What its row says.
+    /// Its stored row.
     pub view: ArtifactView,
-    /// Where it is.
+    /// Its repository.
     pub repository: Arc<RepositoryView>,
-    /// Its tags, when they were asked for.
+    /// Its tags, if requested.
     pub tags: Vec<Tag>,
-    /// Its media type and kind, when they were asked for.
+    /// Its media type and kind, if requested.
     pub types: Option<(String, String)>,
 }
 
 impl Registry {
-    /// A page of the artifacts of a repository that stand for themselves, the one pushed last first. An unknown repository has
-    /// none.
+    /// Returns a page of a repository's top-level artifacts, newest push first. An unknown repository has none.
     pub async fn artifacts(
         &self,
         permit: &ProjectPermit,
@@ -110,7 +109,7 @@ impl Registry {
         let shown = self.listed_artifacts(name, slice).await?;
         let CountedPage { items, total } = match shown {
             Some(shown) if cached.is_empty() => shown,
-            // What was pushed before the project stood for others comes last.
+            // Artifacts pushed before the project became a proxy come last.
             shown => {
                 let own = shown.into_iter().flat_map(|shown| shown.items);
                 cached::page(cached.into_iter().chain(own).collect(), part(page, size))
@@ -120,7 +119,7 @@ impl Registry {
         Ok(CountedPage { items: items.into_iter().map(candidate).collect(), total })
     }
 
-    /// All artifacts of a repository, the one pushed last first, to be chosen from.
+    /// Returns all artifacts of a repository for filtering, newest push first.
     ///
     /// # Errors
     /// [`ShelfError::TooMany`].
@@ -141,8 +140,7 @@ impl Registry {
         Ok(found)
     }
 
-    /// All artifacts of a project that are seen, to be chosen from: repository by repository, in each the one pushed last
-    /// first.
+    /// Returns all visible artifacts of a project for filtering, grouped by repository, newest push first in each.
     ///
     /// # Errors
     /// [`ShelfError::TooMany`].
@@ -190,7 +188,7 @@ impl Registry {
         } else {
             self.listed_artifacts(name, room).await?
         };
-        // It may have gone since it was seen.
+        // The repository may have been deleted since it was listed.
         let CountedPage { items: mut views, total } = shown.unwrap_or(CountedPage { items: Vec::new(), total: 0 });
         views.extend(self.cached_artifacts(name, survey.all).await?);
         if total > views.len() as u64 || views.len() > room.limit {
@@ -220,7 +218,7 @@ impl Registry {
         Ok(tags)
     }
 
-    /// All tags that were pushed to a repository, by name.
+    /// Returns all tags pushed to a repository, sorted by name.
     pub(super) async fn pushed_tags(&self, name: &RepositoryName) -> Result<Vec<TagView>, ShelfError> {
         let all = ListingRange { offset: 0, limit: MAX_LOOKED };
         let shown = self.store.meta().shown_tags(name, all).await.map_err(InternalFault::from)?;
@@ -240,8 +238,8 @@ impl Registry {
         Ok(stored.map(|stored| describe::types(&stored)).unwrap_or_default())
     }
 
-    /// The artifacts of a page with all that is to be shown of them. What their manifests and configs say is left out
-    /// when a page would be too long.
+    /// Loads the details of a page of artifacts. Data from manifests and configs is omitted if the page would be too
+    /// long.
     pub async fn details(
         &self,
         permit: &ProjectPermit,
@@ -265,7 +263,7 @@ impl Registry {
         Ok(artifacts)
     }
 
-    /// The artifact a reference names.
+    /// Looks up an artifact by reference.
     ///
     /// # Errors
     /// [`ShelfError::UnknownArtifact`].
@@ -348,7 +346,7 @@ impl Registry {
         Ok(Artifact { view, repository, tags, immutable, described, accessories, labels, source_pushed })
     }
 
-    /// Adds what the config says, when its kind has one that is shown.
+    /// Adds the details from the config, for kinds whose config is displayed.
     async fn add_config(
         &self,
         name: &RepositoryName,
@@ -366,7 +364,7 @@ impl Registry {
         Ok(())
     }
 
-    /// A config of this repository, unless it is quarantined or the project's patterns exclude it.
+    /// Reads a config of this repository, unless it is quarantined or the project's patterns exclude it.
     pub(super) async fn config(
         &self,
         name: &RepositoryName,
@@ -385,10 +383,10 @@ impl Registry {
         })
     }
 
-    /// How an image was built, as its config says it.
+    /// Returns an image's build history from its config.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::NoAddition`] for what is no image.
+    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::NoAddition`] if it is not an image.
     pub async fn build_history(
         &self,
         permit: &ProjectPermit,
@@ -403,7 +401,7 @@ impl Registry {
         bytes.and_then(|bytes| describe::history(&bytes)).ok_or_else(no_addition)
     }
 
-    /// What the manifest of an artifact says, for one who wants to know more about it.
+    /// Returns the details from an artifact's manifest.
     ///
     /// # Errors
     /// [`ShelfError::UnknownArtifact`].
@@ -429,7 +427,7 @@ impl Registry {
         self.stored(name, reference).await?.ok_or(ShelfError::UnknownArtifact)
     }
 
-    /// An artifact and what speaks about it: a page (its number, from 1, and its size) by digest, or all of it.
+    /// Returns an artifact and its accessories: all of them, or one `page` (number from 1, and size) ordered by digest.
     ///
     /// # Errors
     /// [`ShelfError::UnknownArtifact`].
@@ -454,12 +452,12 @@ impl Registry {
         let shown = &shown[..limit.min(shown.len())];
         self.fetch_for_page(name, shown).await?;
         let mut items = self.accessory_views(name, shown).await?;
-        // What is attached by a tag, or cached, comes last.
+        // Accessories that are attached by a tag, or cached, come last.
         items.extend(others.into_iter().skip(offset.saturating_sub(own.len())).take(limit - shown.len()));
         Ok((subject, CountedPage { items, total: total as u64 }))
     }
 
-    /// The digests of what speaks about a manifest, pushed here.
+    /// Returns the digests of a manifest's pushed accessories.
     pub(super) async fn about(
         &self,
         name: &RepositoryName,
@@ -486,7 +484,7 @@ impl Registry {
     ) -> Result<Vec<ArtifactView>, ShelfError> {
         let mut views = Vec::with_capacity(digests.len());
         for digest in digests {
-            // It may have gone since its digest was read.
+            // It may have been deleted since its digest was read.
             views.extend(
                 self.store.meta().artifact(name, &Reference::Digest(*digest)).await.map_err(InternalFault::from)?,
             );
@@ -515,7 +513,7 @@ impl Registry {
     }
 }
 
-/// Reads a manifest that was taken once.
+/// Parses a manifest that was accepted earlier.
 pub(super) fn parse(bytes: &[u8], media_type: &MediaType) -> Result<Manifest, ShelfError> {
     Ok(Manifest::parse(bytes, Some(media_type)).map_err(ManifestError::from)?)
 }

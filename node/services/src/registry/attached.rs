@@ -18,7 +18,7 @@ pub(super) const SUFFIXES: [&str; 3] = [SIGNATURE, ".att", ".sbom"];
 /// Tags read at once.
 const PAGE: usize = 64;
 
-/// The manifest that a tag attaches something to.
+/// Returns the subject digest encoded in an attachment tag.
 pub(super) fn subject_of(tag: &Tag) -> Option<Digest> {
     let rest = tag.as_str().strip_prefix(PREFIX)?;
     let hex = SUFFIXES.iter().find_map(|suffix| rest.strip_suffix(suffix))?;
@@ -47,7 +47,7 @@ impl Registry {
         Ok(attached)
     }
 
-    /// Their digests.
+    /// Returns the digests of the manifests attached to `subject`.
     pub(super) async fn attached_digests(
         &self,
         name: &RepositoryName,
@@ -56,7 +56,8 @@ impl Registry {
         Ok(self.attached(name, subject).await?.into_iter().map(|(_, view)| view.digest).collect())
     }
 
-    /// Whether an attached manifest is shown below `subject`. One that has another tag, or a `subject` field, is shown there.
+    /// Whether an attached manifest is listed under `subject`. If it has another tag or a `subject` field, it is listed
+    /// there instead.
     async fn is_accessory(
         &self,
         name: &RepositoryName,
@@ -123,7 +124,8 @@ impl Registry {
         Ok((page.items.iter().filter_map(subject_of).collect(), next))
     }
 
-    /// A part of a repository's artifacts without the attached accessories, newest first; `None`: no such repository.
+    /// Returns a range of a repository's artifacts without attached accessories, newest first. `None`: no such
+    /// repository.
     pub(super) async fn listed_artifacts(
         &self,
         name: &RepositoryName,
@@ -151,7 +153,7 @@ impl Registry {
         }
     }
 
-    /// Removes the tags that attach something to a deleted manifest; gives back the manifests that have no tag left.
+    /// Removes the attachment tags of a deleted manifest. Returns the manifests left without a tag.
     pub(super) async fn detach(
         &self,
         name: &RepositoryName,

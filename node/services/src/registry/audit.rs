@@ -1,4 +1,4 @@
-//! The audit log as it is searched, and what is noted in it that is no change of the store.
+//! Audit log queries, and audit entries for events that do not change the store.
 
 use std::sync::Arc;
 
@@ -15,24 +15,24 @@ use storage::audit::{
 };
 use storage::meta::{Credential, Operation};
 
-/// Longest name of someone who only said who they are, in characters.
+/// The longest unauthenticated user name that is logged, in characters.
 const CLAIMED: usize = 255;
 
-/// Which entries, in which order.
+/// A query of the audit log.
 #[derive(Clone, Debug, Default)]
 pub struct AuditQuery {
     /// The filter. Its project list is replaced by the projects that the caller may see.
     pub filter: AuditFilter,
-    /// Which first.
+    /// The sort order.
     pub order: AuditOrder,
-    /// How many are left out at the beginning.
+    /// The number of entries to skip.
     pub offset: u64,
-    /// Most entries.
+    /// The most entries to return.
     pub limit: usize,
 }
 
 impl Registry {
-    /// Entries of all projects and of none.
+    /// Returns the entries of all projects, and those without a project.
     pub async fn acts(&self, _permit: &SystemPermit, asked: AuditQuery) -> Result<AuditPage, AuditError> {
         self.acts_of(None, asked).await
     }
@@ -42,7 +42,7 @@ impl Registry {
         self.acts_of(Some(vec![permit.project().scope]), asked).await
     }
 
-    /// Entries of the projects whose log may be read: none of no project.
+    /// Returns the entries of the projects whose log the caller may read. Entries without a project are excluded.
     pub async fn acts_seen(&self, sight: &Sight, asked: AuditQuery) -> Result<AuditPage, AuditError> {
         const LIST: Permission = Permission::new(Resource::Log, Verb::List);
         let projects = self.directory.read(|book| {
@@ -57,14 +57,14 @@ impl Registry {
         self.acts_of(Some(projects), asked).await
     }
 
-    /// A page that includes the entries of all requests that have been answered.
+    /// Flushes the log and returns a page, so that it covers all completed requests.
     async fn acts_of(&self, projects: Option<Vec<ScopeId>>, asked: AuditQuery) -> Result<AuditPage, AuditError> {
         let AuditQuery { filter, order, offset, limit } = asked;
         self.announce_audit(self.upkeep.audit().flush().await).await;
         self.upkeep.audit().page(AuditFilter { projects, ..filter }, order, offset, limit).await
     }
 
-    /// What an account does is written each time; what anybody can do without one is counted.
+    /// Logs an event. Actions of accounts are written each time; anonymous ones are counted.
     pub(super) fn note(&self, actor: &Actor, request: &Arc<str>, mut told: AuditEvent) {
         // The name of another project's robot names that project, so only the system's log gets the entry.
         let home = || self.directory.read(|book| book.robot_called(&actor.name)?.scope);
@@ -79,14 +79,13 @@ impl Registry {
         }
     }
 
-    /// Notes that someone came in: by a password, for a token or a session of a browser.
+    /// Logs a password login, for a token or a browser session.
     pub fn note_login(&self, actor: &Actor, request: &Arc<str>) {
         let told = AuditEvent::done(Operation::Login, AuditResource::User, actor.name.as_ref());
         self.note(actor, request, told);
     }
 
-    /// Notes that someone showed a wrong password, under the name they said. The name is anything, and it may come again
-    /// and again.
+    /// Logs a wrong password under the claimed name. The name is arbitrary input, and attempts may repeat.
     pub fn note_failed_login(&self, name: &str, actor: &Actor, request: &Arc<str>) {
         let name: Arc<str> = name.chars().take(CLAIMED).collect::<String>().into();
         let told = AuditEvent::done(Operation::Login, AuditResource::User, name.as_ref()).refused("UNAUTHORIZED");
@@ -94,14 +93,14 @@ impl Registry {
         self.audit_sink().note_repeated(AuditDraft { act, told });
     }
 
-    /// Notes that someone left: ended a session of a browser.
+    /// Logs the end of a browser session.
     pub fn note_logout(&self, actor: &Actor, request: &Arc<str>) {
         let told = AuditEvent::done(Operation::Logout, AuditResource::User, actor.name.as_ref());
         self.note(actor, request, told);
     }
 
-    /// Who pulls, as the project's log and events name them. Another project's robot appears by its id, because its name
-    /// would tell the name of that project.
+    /// Returns the pulling actor for the project's log and events. Another project's robot appears by its id, because
+    /// its name would reveal that project's name.
     fn puller(&self, permit: &Permit<PullRight>) -> Actor {
         let PrincipalKind::Robot(id) = permit.holder() else { return permit.actor().clone() };
         self.directory.read(|book| {
@@ -113,7 +112,7 @@ impl Registry {
         })
     }
 
-    /// Notes that someone got a manifest, and what a gate objects to.
+    /// Logs a manifest pull, with any objection of a gate.
     pub fn note_pull(
         &self,
         permit: &Permit<PullRight>,
@@ -135,7 +134,7 @@ impl Registry {
         self.audit_sink().note_pull(kind, self.clock.now(), request);
     }
 
-    /// Notes that a gate or a denial refused a pull. Runtimes repeat it, so repeats are counted.
+    /// Logs a pull that a gate or a denial rejected. Runtimes retry, so repeats are counted.
     pub fn note_refused_pull(
         &self,
         permit: &Permit<PullRight>,
@@ -148,8 +147,8 @@ impl Registry {
         self.audit_sink().note_repeated(AuditDraft { act: self.act(&self.puller(permit), request), told });
     }
 
-    /// Records that a tag was answered with an earlier version. Runtimes ask by `HEAD`, which is no pull, so this has its
-    /// own type of entry. Repeats are counted.
+    /// Logs that a tag resolved to an earlier version. Runtimes use `HEAD`, which is not a pull, so this has its own
+    /// entry type. Repeats are counted.
     pub(super) fn audit_fallback(
         &self,
         permit: &Permit<PullRight>,
@@ -164,7 +163,7 @@ impl Registry {
         self.audit_sink().note_repeated(AuditDraft { act: self.act(&self.puller(permit), request), told });
     }
 
-    /// Notes that someone ended the wait of a held tag.
+    /// Logs that a user ended the wait of a pending tag.
     pub(super) fn note_dropped_hold(
         &self,
         actor: &Actor,
@@ -188,7 +187,7 @@ impl Registry {
         self.told_in(repository, AuditEvent::done(Operation::Pull, AuditResource::Artifact, name))
     }
 
-    /// Notes that a cache was told to let go of an image.
+    /// Logs a requested eviction of an image from a proxy cache.
     pub(super) fn note_uncached(
         &self,
         actor: &Actor,
@@ -206,7 +205,7 @@ impl Registry {
         self.note(actor, request, told);
     }
 
-    /// The same, told of the project that has the name now; of none when there is no such project.
+    /// Assigns the event to the project that currently has the repository's project name, if there is one.
     fn told_in(&self, repository: &RepositoryName, told: AuditEvent) -> AuditEvent {
         let name = repository.project();
         match self.directory.read(|book| book.project(&name).map(|project| project.scope)) {
@@ -215,7 +214,7 @@ impl Registry {
         }
     }
 
-    /// Notes a change that was asked for at another site than the one that makes it, and `how` it travelled.
+    /// Logs a change that was requested at one site and applied at another, and `how` it was forwarded.
     pub fn note_travelled(
         &self,
         (operation, kind): (Operation, AuditResource),
@@ -228,12 +227,12 @@ impl Registry {
         self.note(actor, request, if status < 400 { told } else { told.refused(&status.to_string()) });
     }
 
-    /// Notes that something that would change something was refused.
+    /// Logs a rejected write request.
     pub fn note_refusal(&self, refusal: RefusedRequest<'_>, actor: &Actor, request: &Arc<str>) {
         let RefusedRequest { operation, kind, path, repository, route, code } = refusal;
         let mut told = AuditEvent::done(operation, kind, path).refused(code);
         told.after = Some(json!({ "route": route }));
-        // Of a project that is there: its administrators are to know; names anyone may make up are no lists of the index.
+        // The admins of an existing project should see this. Names that anyone can make up get no list in the index.
         if let Some(repository) = repository {
             told = self.told_in(repository, told);
         }
@@ -241,14 +240,14 @@ impl Registry {
     }
 }
 
-/// Something that was refused.
+/// A rejected request.
 #[derive(Clone, Copy, Debug)]
 pub struct RefusedRequest<'a> {
-    /// What would have been done.
+    /// The attempted operation.
     pub operation: Operation,
-    /// With what kind of thing.
+    /// The kind of resource.
     pub kind: AuditResource,
-    /// Where.
+    /// The request's path.
     pub path: &'a str,
     /// The repository of a registry client's request.
     pub repository: Option<&'a RepositoryName>,

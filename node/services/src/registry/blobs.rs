@@ -11,7 +11,7 @@ use crate::policy::{DeleteRight, Permit, PullRight, PushRight};
 use storage::blobs::OpenBlob;
 use storage::meta::{BlobRow, UnlinkedBlob};
 
-/// Why there is no blob to give, or none could be deleted.
+/// A failure to read or delete a blob.
 #[derive(Debug, thiserror::Error)]
 pub enum BlobError {
     /// The repository does not hold it.
@@ -26,25 +26,25 @@ pub enum BlobError {
         /// One such manifest.
         by: Digest,
     },
-    /// A gate or a denial stops every image that names it.
+    /// A gate or a denial blocks every image that references it.
     #[error(transparent)]
     Refused(#[from] Box<PullRefusal>),
-    /// Another site has it, and it did not come.
+    /// Fetching it from another site failed.
     #[error(transparent)]
     Fetch(#[from] FetchError),
-    /// The same while a site that may have it is known to be away: asking again soon will not help.
+    /// The fetch failed while a site that may have it is known to be offline, so a quick retry will not help.
     #[error(transparent)]
     SiteAway(FetchError),
-    /// Another registry has it, and it did not come.
+    /// Fetching it from an upstream registry failed.
     #[error(transparent)]
     Mirror(#[from] MirrorError),
-    /// Not the client's fault.
+    /// An internal error.
     #[error(transparent)]
     Fault(#[from] InternalFault),
 }
 
 impl BlobError {
-    /// Whether the blob should be there, and can't be served now.
+    /// Whether the blob should exist but can't be served now.
     const fn is_unavailable(&self) -> bool {
         matches!(
             self,
@@ -65,19 +65,19 @@ pub struct Blob {
     pub size: u64,
 }
 
-/// A blob to be read.
+/// A blob opened for reading.
 #[derive(Clone, Debug)]
 pub enum ReadableBlob {
-    /// It is here.
+    /// Stored locally.
     Here(OpenBlob),
-    /// It is here, in the cache of another registry.
+    /// Stored locally in a proxy cache.
     Cached(OpenBlob),
-    /// It comes from elsewhere, and can be read along.
+    /// Being downloaded, and readable as it arrives.
     Coming(DownloadReader),
 }
 
 impl Registry {
-    /// Finds a blob without opening it (HEAD). One that would be fetched when it is read counts as there.
+    /// Finds a blob without opening it (HEAD). A blob that a read would fetch counts as present.
     pub async fn blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.admit_blob(permit, digest).await?;
         let found = self.blob_by_name(permit, digest).await?;
@@ -116,11 +116,11 @@ impl Registry {
         Self::usable(digest, row)
     }
 
-    /// Opens a blob for reading, or the download that brings it.
+    /// Opens a blob, or its download, for reading.
     ///
-    /// A missing blob is fetched only if a manifest of this repository, or the record of one, names it (`Fetch::wanted`).
-    /// `Fetch::from_sites` then checks the region, and starts or joins the one download of that digest, which takes it from
-    /// other sites (`fetch/peers.rs`). The client reads along while it arrives.
+    /// A missing blob is fetched only if a manifest of this repository, or the record of one, names it
+    /// (`Fetch::wanted`). `Fetch::from_sites` then checks the region, and starts or joins the single download of that
+    /// digest from other sites (`fetch/peers.rs`). The client streams it as it arrives.
     pub async fn read_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
         self.admit_blob(permit, digest).await?;
         self.watch_blob(permit, digest);
@@ -131,7 +131,7 @@ impl Registry {
         found
     }
 
-    /// The same before any gate. `place`: what the permit's repository stands for.
+    /// Opens a blob without checking gates. `place`: the upstream repository that the permit's repository proxies.
     pub(super) async fn read_blob_in(
         &self,
         permit: &Permit<PullRight>,
@@ -166,14 +166,14 @@ impl Registry {
         }
     }
 
-    /// As [`Registry::blob`] for one who is about to push and will rely on the answer: the blob stays long enough for
-    /// the manifest to come.
+    /// Like [`Registry::blob`], for a client about to push: the blob is retained long enough for the manifest to
+    /// arrive.
     pub async fn blob_for_push(&self, permit: &Permit<PushRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.check_region(permit.repository())?;
         self.check_patterns(permit.repository(), digest).await?;
         Box::pin(self.fetch.try_small_blob(permit.repository(), digest, SMALL_BLOB)).await;
         let row = self.store.hold(permit.repository(), digest).await.map_err(InternalFault::from)?;
-        // A client that hears 404 uploads the blob again, which replaces a damaged copy.
+        // A client that receives 404 uploads the blob again, which replaces a damaged copy.
         Self::usable(digest, row.filter(|row| row.quarantined.is_none()))
     }
 
@@ -182,7 +182,7 @@ impl Registry {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<OpenBlob, BlobError> {
-        // Once more when it was collected, or pushed again, between the two looks.
+        // Retry once if it was collected or pushed again between the two reads.
         for _ in 0..2 {
             let blob = self.blob_here(repository, digest).await?;
             let found = self.store.open(digest).map_err(InternalFault::from)?;
@@ -199,8 +199,8 @@ impl Registry {
         Err(BlobError::Unknown)
     }
 
-    /// From now on the blob counts as damaged, so that HEAD says what GET says and a pusher brings the bytes again. A
-    /// reader who hangs up does not stop it half-way. A store that takes no writes can't note it: the answer is the same.
+    /// Marks the blob as damaged, so that HEAD agrees with GET and the next push uploads it again. Completes even if
+    /// the reader disconnects. A read-only store can't record it, but the result is the same.
     async fn take_out(&self, digest: &Digest) -> Result<bool, BlobError> {
         let (store, digest) = (std::sync::Arc::clone(&self.store), *digest);
         if store.health().read_only().is_some() {
@@ -218,7 +218,7 @@ impl Registry {
         Ok(Blob { digest: *digest, size: row.size })
     }
 
-    /// Removes a blob from the repository. Its bytes go when nobody else holds them.
+    /// Removes a blob from the repository. Its bytes are deleted once nothing else references them.
     pub async fn delete_blob(
         &self,
         permit: &Permit<DeleteRight>,

@@ -1,7 +1,6 @@
-//! What the caches of other registries hold, beside what was pushed here: in the lists of repositories and artifacts,
-//! and deleted like these.
+//! Proxy cache content in the lists of repositories and artifacts, shown and deleted like pushed content.
 //!
-//! Nothing of it is in the records, so its numbers are no counter's: they follow from names and digests.
+//! It has no records, so its ids derive from names and digests instead of a counter.
 
 use std::sync::Arc;
 
@@ -17,20 +16,20 @@ use storage::meta::{
     ArtifactView, CountedPage, ListingRange, MAX_ID, Page, RepositoryKey, RepositoryView, StoredManifest, TagView,
 };
 
-/// Most images of one repository that are read for a list: those that came last.
+/// The most images of one repository that are read for a list, taking the newest.
 const MAX_IMAGES: usize = 2000;
 
 /// Names of repositories that are read at once.
 const NAMES_AT_ONCE: usize = 1000;
 
-/// A number that fits where others have one of a counter.
+/// Derives an id from a text, in the range of counter-assigned ids.
 fn number(of: &str) -> u32 {
     let hash = blake3::hash(of.as_bytes());
     let [a, b, c, d, ..] = *hash.as_bytes();
     (u32::from_be_bytes([a, b, c, d]) % MAX_ID) + 1
 }
 
-/// The numbers of a repository, from its images.
+/// Computes a repository's statistics from its images.
 fn repository(name: &RepositoryName, images: &[Image]) -> RepositoryView {
     let listed = || images.iter().filter(|image| image.is_listed);
     RepositoryView {
@@ -47,7 +46,7 @@ fn repository(name: &RepositoryName, images: &[Image]) -> RepositoryView {
     }
 }
 
-/// What was pushed before a project stood for others, and what is cached since.
+/// Merges the content pushed before a project became a proxy with the content cached since.
 fn both(own: RepositoryView, cached: &RepositoryView) -> RepositoryView {
     RepositoryView {
         updated: own.updated.max(cached.updated),
@@ -76,28 +75,28 @@ impl Registry {
         self.directory.read(|book| book.stands_for_others(project))
     }
 
-    /// Nobody puts something beside what another registry has.
+    /// Rejects writes to a repository of a proxy project.
     pub(super) fn is_own(&self, repository: &RepositoryName) -> Result<(), ShelfError> {
         if self.stands_for_others(&repository.project()) { Err(ShelfError::OfAnother) } else { Ok(()) }
     }
 
-    /// The images a repository has in its cache, when it stands for one of another registry.
+    /// Returns a repository's cached images; none unless it is in a proxy project.
     pub(super) fn images(&self, name: &RepositoryName) -> Vec<Image> {
         if self.stands_for_others(&name.project()) { self.mirror.images(name) } else { Vec::new() }
     }
 
-    /// The one of them that a reference names.
+    /// Looks up a cached image by reference.
     fn cached_image(&self, name: &RepositoryName, reference: &Reference) -> Option<Image> {
         if self.stands_for_others(&name.project()) { self.mirror.image(name, reference) } else { None }
     }
 
-    /// A repository with what is cached of it.
+    /// Returns a repository's view, including its cached content.
     pub(super) fn with_cached(&self, name: &RepositoryName, own: Option<RepositoryView>) -> Option<RepositoryView> {
         if !self.stands_for_others(&name.project()) {
             return own;
         }
         let images = self.mirror.images(name);
-        // One that only ever had cached content has a row as well, also when all of it has gone.
+        // A repository that only ever had cached content has a row too, even after all of it was evicted.
         let own = own.filter(|own| own.manifests > 0 || !images.is_empty());
         if images.is_empty() {
             return own;
@@ -109,7 +108,7 @@ impl Registry {
         })
     }
 
-    /// A page of the repositories of a project that stands for others; `None`: it does not.
+    /// Returns a page of a proxy project's repositories. `None`: it is not a proxy project.
     pub(super) async fn cached_repositories(
         &self,
         seen: &VisibleRepositories,
@@ -150,7 +149,7 @@ impl Registry {
         Ok(names)
     }
 
-    /// An image in a cache as an artifact; `None` when it has just gone.
+    /// Returns a cached image as an artifact; `None` if it was just evicted.
     pub(super) async fn cached_view(
         &self,
         name: &RepositoryName,
@@ -171,7 +170,7 @@ impl Registry {
         }))
     }
 
-    /// The artifacts in a repository's cache, the one that came last first. `all`: also those that do not stand for themselves.
+    /// Returns a repository's cached artifacts, newest first. `all` includes those that are not top-level.
     pub(super) async fn cached_artifacts(
         &self,
         name: &RepositoryName,
@@ -184,7 +183,7 @@ impl Registry {
         Ok(views)
     }
 
-    /// What speaks about an artifact, as far as it is in the cache.
+    /// Returns an artifact's cached accessories.
     pub(super) async fn cached_accessories(
         &self,
         name: &RepositoryName,
@@ -198,7 +197,7 @@ impl Registry {
         Ok(views)
     }
 
-    /// The artifact a reference names, pushed or cached.
+    /// Looks up a pushed or cached artifact by reference.
     pub(super) async fn look_up(
         &self,
         name: &RepositoryName,
@@ -229,7 +228,7 @@ impl Registry {
         Ok(shown.map(|shown| shown.manifest))
     }
 
-    /// Has a cache let go of an image, or of a whole repository; whether it had it. The next pull brings it again.
+    /// Evicts an image or a whole repository. Returns whether it was cached. The next pull fetches it again.
     pub(super) async fn delete_cached(
         &self,
         actor: &Actor,
@@ -246,19 +245,20 @@ impl Registry {
         };
         let (mirror, repository) = (self.mirror.clone(), name.clone());
         let work = async move { mirror.let_go(&repository, image.as_ref()).await };
-        // It goes on when the client hangs up meanwhile.
+        // The eviction continues if the client disconnects.
         let freed = self.scope.run("delete from a cache", work).await.map_err(InternalFault::from)?;
         let Some(freed) = freed? else { return Ok(false) };
         if let Some(image) = &image {
-            // That a repository was deleted the store tells.
+            // The store itself logs the deletion of a repository.
             self.note_uncached(actor, name, image, freed, request);
         }
         Ok(true)
     }
 }
 
-/// A page of the wanted repositories among `names`, which are in order. A row can have a long description, so only those of the
-/// page are kept. Another one is read only for its time, or to learn whether a repository without cached images is listed.
+/// Returns a page of the wanted repositories among the sorted `names`. A row can have a long description, so only the
+/// page's rows are kept. Other rows are read only for their time, or to learn whether a repository without cached
+/// images is listed.
 async fn repository_page<F: Future<Output = Result<Option<RepositoryView>, InternalFault>>>(
     names: Vec<RepositoryName>,
     (is_wanted, has_images): (impl Fn(&RepositoryName) -> bool, impl Fn(&RepositoryName) -> bool),
@@ -292,7 +292,7 @@ async fn repository_page<F: Future<Output = Result<Option<RepositoryView>, Inter
     Ok(CountedPage { items, total })
 }
 
-/// A part of what is in memory.
+/// Returns a page of an in-memory list.
 pub(super) fn page<T>(all: Vec<T>, slice: ListingRange) -> CountedPage<T> {
     let (total, offset) = (all.len() as u64, usize::try_from(slice.offset).unwrap_or(usize::MAX));
     CountedPage { items: all.into_iter().skip(offset).take(slice.limit).collect(), total }

@@ -1,4 +1,4 @@
-//! Questions about the caller of a request that need the whole directory. The answers name nothing private.
+//! Queries about a request's caller that need the whole directory. The results reveal nothing private.
 
 use std::net::IpAddr;
 
@@ -18,13 +18,13 @@ use crate::policy::{
 };
 
 impl Registry {
-    /// Whether a project still has its name. Rows are found by name, so ask this after reading them.
+    /// Whether a project still has its name. Rows are found by name, so call this after reading them.
     pub async fn keeps_name(&self, project: ScopeId, name: &ProjectName) -> Result<bool, InternalFault> {
         Ok(self.store.meta().scope(name).await? == Some(project))
     }
 
-    /// What was just read by the permit's name, unless that name has passed to another project. The store learns of that
-    /// before the directory, which gives the permits.
+    /// Returns a value just read by the permit's name, unless that name has passed to another project. The store learns
+    /// of that before the directory, which issues the permits.
     pub(super) async fn if_permitted<T>(
         &self,
         permit: &Permit<PullRight>,
@@ -34,7 +34,8 @@ impl Registry {
         Ok(self.keeps_name(project, &permit.repository().project()).await?.then_some(read))
     }
 
-    /// An account has one share of costly work wherever it asks from. Anonymous callers share by address.
+    /// Returns the caller's tenant for costly work. An account is one tenant from any address; anonymous callers are
+    /// grouped by address.
     pub fn party_of(&self, caller: PrincipalKind, address: Option<IpAddr>) -> Party {
         match caller {
             PrincipalKind::User(id) => Party::User(id),
@@ -44,15 +45,16 @@ impl Registry {
         }
     }
 
-    /// The permit's repository if it is in a proxy project. Requests to its upstreams use the holder's share.
+    /// Returns the permit's repository if it is in a proxy project. Upstream requests are charged to the holder's
+    /// tenant.
     pub(super) fn proxied_for(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
         let mut place = self.mirror.place(permit.repository())?;
         place.party = self.party_of(permit.holder(), permit.actor().via.address);
         Some(place)
     }
 
-    /// The share of costly work that a robot uses. Anybody can create a project with robots, so those of one owner have one
-    /// share. In an administrator's project they have one share together.
+    /// Returns a robot's tenant for costly work. Anyone can create a project with robots, so all robots of one owner
+    /// are one tenant. The robots of an administrator's project form one tenant together.
     fn party_of_robot(&self, id: u32) -> Party {
         self.directory.read(|book| {
             let project = book.robot_by_id(id).and_then(|robot| book.project_of(robot.scope.as_ref()?));
@@ -60,7 +62,7 @@ impl Registry {
         })
     }
 
-    /// The share of costly work that a project's own work uses, such as its webhooks.
+    /// Returns the tenant for a project's own work, such as its webhooks.
     pub(super) fn party_of_scope(&self, scope: ScopeId) -> Party {
         self.directory
             .read(|book| book.project_of(&scope).map_or(Party::Project(scope), |it| book.party_of_project(it)))
@@ -96,7 +98,7 @@ impl Registry {
         self.directory.read(DirectorySnapshot::last)
     }
 
-    /// Explains why the account `name` has or lacks a permission, in as much detail as the caller may know.
+    /// Explains why the account `name` has or lacks a permission, in as much detail as the caller may see.
     ///
     /// # Errors
     /// [`AccessDenial::Forbidden`] when the caller asks about another account and may not add members to the project.

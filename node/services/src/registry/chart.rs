@@ -1,5 +1,5 @@
-//! What a Helm chart holds, for people to read: files of its archive, and its dependencies. The archive is anyone's to have
-//! written, so it is read with every bound there is. State: the places where archives are unpacked, one a registry.
+//! The readable content of a Helm chart: files of its archive, and its dependencies. The archive is untrusted, so every
+//! aspect of reading it is limited. State: the slots for unpacking archives, one set per registry.
 
 use std::io::{self, Read};
 
@@ -18,9 +18,9 @@ use storage::store::SmallBlobRead;
 /// The layer that is a chart's archive.
 const LAYER: &str = "application/vnd.cncf.helm.chart.content.v1.tar+gzip";
 
-/// Largest archive that is unpacked, in bytes: charts have some ten kilobytes.
+/// The largest archive that is unpacked, in bytes. Charts are typically tens of kilobytes.
 const MAX_ARCHIVE: u64 = 4 << 20;
-/// Most bytes an archive may unpack to before the file: what a bomb costs, a tenth of a second.
+/// The most bytes unpacked before the wanted file. It limits the cost of a bomb to a tenth of a second.
 const MAX_UNPACKED: u64 = 32 << 20;
 /// Most entries before the file.
 const MAX_ENTRIES: usize = 10_000;
@@ -31,22 +31,22 @@ const MAX_PATH: usize = 1024;
 /// Archives unpacked at the same time.
 pub(super) const AT_ONCE: usize = 2;
 
-/// What of a chart is shown.
+/// A displayable part of a chart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChartPart {
     /// Its values, as their author wrote them.
     Values,
-    /// What its author says of it.
+    /// Its readme.
     Readme,
-    /// The charts it needs, as JSON.
+    /// Its dependencies, as JSON.
     Dependencies,
 }
 
 impl ChartPart {
-    /// All of them.
+    /// All parts.
     pub const ALL: [Self; 3] = [Self::Values, Self::Readme, Self::Dependencies];
 
-    /// Its name in paths; of a file also that of the file.
+    /// Its name in paths, which for a file is also the file name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -77,11 +77,11 @@ struct Layer {
 }
 
 impl Registry {
-    /// A part of a chart. A file it does not have is empty.
+    /// Returns a part of a chart. A missing file is returned as empty.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::NoAddition`] for what is no chart; [`ShelfError::Unreadable`] for an
-    /// archive that is too large, unpacks to too much, or is none.
+    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::NoAddition`] if it is not a chart; [`ShelfError::Unreadable`] for
+    /// an archive that is too large, unpacks to too much, or is invalid.
     pub async fn chart_part(
         &self,
         permit: &ProjectPermit,
@@ -120,7 +120,7 @@ impl Registry {
         if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, layer).await.is_err() {
             return Err(ShelfError::Unreadable("its archive is not here"));
         }
-        // Whoever waits here holds nothing.
+        // A caller that waits here holds no resources.
         let _turn = self.unpacking.acquire().await.map_err(|_| ShelfError::Unreadable("this node is stopping"))?;
         let archive = match self.store.read_small(layer, MAX_ARCHIVE, &self.scope).await.map_err(InternalFault::from)? {
             SmallBlobRead::Whole(archive) => archive,
@@ -145,14 +145,14 @@ pub(super) fn archive_of(chart: &StoredManifest) -> Result<Digest, ShelfError> {
     layer.map(|layer| layer.digest).ok_or(ShelfError::Unreadable("it has no archive"))
 }
 
-/// The charts a chart needs, as its config says it.
+/// Extracts a chart's dependencies from its config.
 fn dependencies(config: &[u8]) -> String {
     let mut config: Map<String, Value> = serde_json::from_slice(config).unwrap_or_default();
     let needed = config.remove("dependencies").filter(Value::is_array);
     needed.unwrap_or_else(|| Value::Array(Vec::new())).to_string()
 }
 
-/// A file of a chart itself, not of one that it holds; `None` when there is none. The name is in small letters.
+/// Reads a file of the chart itself, not of a subchart; `None` if there is none. `name` is lowercase.
 fn file(archive: &[u8], name: &str) -> io::Result<Option<Vec<u8>>> {
     own_file(archive, |path| path.eq_ignore_ascii_case(name))
 }
@@ -205,7 +205,7 @@ fn within_chart(path: &[u8]) -> Option<&str> {
     Some(path.strip_prefix("./").unwrap_or(path).split_once('/')?.1)
 }
 
-/// A reader that gives so many bytes and then an error: a cut archive must not look like a whole one.
+/// A reader that fails after a byte limit, so that a truncated archive does not look complete.
 struct Bounded<R> {
     inner: R,
     left: u64,
@@ -266,7 +266,7 @@ mod tests {
         let many: Vec<(String, &[u8])> = (0..=MAX_ENTRIES).map(|n| (format!("shop/{n}"), &b""[..])).collect();
         let many: Vec<(&str, &[u8])> = many.iter().map(|(path, bytes)| (&**path, *bytes)).collect();
         assert!(file(&packed(&many), "values.yaml").is_err());
-        // A name that claims to be as long as the bomb is no way round it.
+        // A name that claims to be as long as the bomb does not bypass the limit.
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(tar::EntryType::GNULongName);
         header.set_size(1 << 30);

@@ -1,8 +1,8 @@
-//! What is set for the whole mesh: which items there are, what they may be, and what follows from them. No state: the
-//! directory holds them; an item nobody set has its default.
+//! Mesh-wide settings: the items, their valid values and their effects. The directory stores them; an unset item has
+//! its default.
 //!
-//! Items that Harbor knows and this node has no use for (UAA, the authentication proxy) are shown with what they are
-//! here and can't be changed.
+//! Harbor's items that this node does not use (UAA, the authentication proxy) are shown with fixed values and can't be
+//! changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::policy::SystemPermit;
 use crate::proxy::AddressBlock;
 use storage::audit::EventType;
 
-/// What an item is while nobody set it.
+/// An item's value while it is unset.
 #[derive(Clone, Copy, Debug)]
 enum Default {
     Flag(bool),
@@ -28,32 +28,32 @@ enum Default {
     Text(&'static str),
 }
 
-/// What an item may be.
+/// The valid values of an item.
 #[derive(Clone, Copy, Debug)]
 enum Range {
-    /// What it is: it can't be set here.
+    /// A fixed value that can't be set here.
     Fixed,
-    /// A setting of the directory or provider that Harbor's settings stand for, which checks and keeps it.
+    /// A setting of the directory or provider that Harbor's settings map to, which validates and stores it.
     OfSource,
-    /// Any truth value.
+    /// A boolean.
     Flag,
     /// One of these words.
     Word(&'static [&'static str]),
     /// A number between these.
     Number(i64, i64),
-    /// A number of bytes, or -1: no bound.
+    /// A number of bytes, or -1 for no limit.
     Bytes,
-    /// Text of at most so many characters.
+    /// Text of at most this many characters.
     Text(usize),
-    /// How names of robots begin.
+    /// The prefix of robot names.
     Prefix,
-    /// Types of entries of the audit log, with commas between them.
+    /// Comma-separated audit entry types.
     EventTypes,
-    /// `REPOSITORY:TAG` in this registry, or nothing.
+    /// `REPOSITORY:TAG` in this registry, or empty.
     Artifact,
-    /// The address of a syslog server, or nothing.
+    /// The address of a syslog server, or empty.
     Syslog,
-    /// Addresses and networks, with commas between them.
+    /// Comma-separated addresses and networks.
     Networks,
 }
 
@@ -77,27 +77,28 @@ const fn none(name: &'static str) -> Item {
 
 /// The setting that makes everything read-only.
 const READ_ONLY: &str = "read_only";
-/// The setting that says which types the audit log does not write.
+/// The setting that lists the entry types which the audit log omits.
 const EVENTS_OFF: &str = "disabled_audit_log_event_types";
-/// The most minutes a token is good. Each node's `auth.token_ttl` is a bound too, and is shown while this is not set.
+/// The maximum lifetime of a token in minutes. Each node's `auth.token_ttl` also limits it, and is shown while this is
+/// unset.
 const TOKEN_MINUTES: &str = "token_expiration";
 
 /// Items that clients send and that are never shown. They belong to absent features or other routes, so they may only be empty.
 const UNSHOWN: [&str; 2] = [SCAN_ALL, "uaa_client_secret"];
 const SCAN_ALL: &str = "scan_all_policy";
 
-/// The switch of all webhooks. While nobody has set it, it shows whether there is a webhook.
+/// The switch for all webhooks. While unset, it shows whether there is a webhook.
 const WEBHOOKS_ON: &str = "notification_enable";
 
 const NO_FEATURE: &str = "it can't be changed here: Portolan does not have the feature it belongs to";
 
-/// The default of the seconds for which a site may be away before others stand in for its copies.
+/// The default time in seconds that a site may be offline before other sites replace its copies.
 pub(super) const REPLICATION_GRACE: i64 = 24 * 3600;
 
 /// Minutes of a year.
 const YEAR: i64 = 365 * 24 * 60;
 
-/// All there are, by name.
+/// All items, sorted by name.
 const ITEMS: [Item; 59] = [
     item("audit_log_forward_endpoint", Default::Text(""), Range::Syslog),
     item("auth_mode", Default::Text("db_auth"), Range::Word(&["db_auth", "ldap_auth", "oidc_auth"])),
@@ -165,7 +166,7 @@ pub fn configuration_items() -> impl Iterator<Item = &'static str> {
     ITEMS.iter().map(|item| item.name)
 }
 
-/// An item as it is.
+/// An item with its current value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Configured {
     /// Its name.
@@ -176,21 +177,21 @@ pub struct Configured {
     pub editable: bool,
 }
 
-/// Why something was not set.
+/// A failure to change the settings.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigurationError {
     /// There is no such item.
     #[error("there is no setting {0}")]
     Unknown(String),
-    /// It can't be that.
+    /// The value is invalid.
     #[error("{name}: {why}")]
     Invalid {
         /// The item.
         name: &'static str,
-        /// Why.
+        /// The reason.
         why: String,
     },
-    /// The directory.
+    /// A directory error.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
 }
@@ -205,7 +206,7 @@ impl Default {
     }
 }
 
-/// The value of a setting of the directory or provider that Harbor's settings stand for, if that exists.
+/// Returns a setting of the directory or provider that Harbor's settings map to, if that exists.
 fn of_source(book: &DirectorySnapshot, name: &str) -> Option<Value> {
     harbor_settings::shown(book, name).or_else(|| oidc::harbor::shown(book, name))
 }
@@ -227,7 +228,7 @@ impl Item {
             | Range::Networks
             | Range::EventTypes => {
                 let set = book.configured(self.name).and_then(|text| serde_json::from_str(text).ok());
-                // What another version wrote and this one does not know is not obeyed.
+                // A value that another version wrote and this one does not support is ignored.
                 set.filter(|value| self.range.refuse(value).is_none()).unwrap_or_else(unset)
             }
         }
@@ -235,7 +236,7 @@ impl Item {
 }
 
 impl Range {
-    /// Why an item can't be this; `None`: it can.
+    /// Returns the reason a value is invalid; `None` if it is valid.
     fn refuse(self, value: &Value) -> Option<String> {
         let unless = |good: bool, why: &str| (!good).then(|| why.to_owned());
         match self {
@@ -293,7 +294,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|word| !word.is_empty())
 }
 
-/// Reads addresses and networks with commas between them.
+/// Parses comma-separated addresses and networks.
 pub(super) fn networks(text: &str) -> Option<Vec<AddressBlock>> {
     words(text).map(|word| word.parse().ok()).collect()
 }
@@ -302,14 +303,14 @@ fn unknown_type(text: &str) -> Option<&str> {
     words(text).find(|name| EventType::parse(name).is_none())
 }
 
-/// Whether a value asks for nothing: no text, or a policy without a type of schedule.
+/// Whether a value is empty: no text, or a policy without a schedule type.
 fn is_empty(value: &Value) -> bool {
     let is_blank = |value: &Value| value.is_null() || value.as_str() == Some("");
     let is_none = |kind: &Value| is_blank(kind) || kind.as_str().is_some_and(|kind| kind.eq_ignore_ascii_case("none"));
     is_blank(value) || (value.is_object() && is_none(&value["type"]))
 }
 
-/// What is to be stored of what someone wants set: only what changes.
+/// Validates the requested settings and returns only those that change.
 fn decide(
     book: &DirectorySnapshot,
     token_minutes: i64,
@@ -333,7 +334,7 @@ fn decide(
         if matches!(item.range, Range::OfSource) {
             continue;
         }
-        // What this node shows of its own configuration does not bind the other sites yet.
+        // A value shown from this node's own configuration does not bind the other sites yet.
         let is_own = item.name == TOKEN_MINUTES && book.configured(name).is_none() && *value != item.default.value();
         let is_undecided = item.name == WEBHOOKS_ON && book.configured(name).is_none();
         if item.value(book, token_minutes) == *value && !is_own && !is_undecided {
@@ -348,7 +349,7 @@ fn decide(
 }
 
 impl Registry {
-    /// Every item. `token_minutes`: how long this node's tokens are good.
+    /// Returns every item. `token_minutes`: the lifetime of this node's tokens.
     #[must_use]
     pub fn configuration(&self, _permit: &SystemPermit, token_minutes: i64) -> Vec<Configured> {
         self.directory.read(|book| {
@@ -366,8 +367,8 @@ impl Registry {
         })
     }
 
-    /// Sets items; what is not named stays, and so does everything when one can't be set. What is there already may be
-    /// said again, also of what can't be changed.
+    /// Sets the named items, or none of them if one can't be set. Sending an item's current value is allowed, even for
+    /// a fixed item.
     pub async fn configure(
         &self,
         permit: &SystemPermit,
@@ -405,21 +406,21 @@ impl Registry {
         self.directory.change(&self.act(permit.actor(), request), |draft| draft.configure(&setting)).await
     }
 
-    /// One item that everyone may know, for what a node says of itself.
+    /// Returns one public item, for the node's description of itself.
     #[must_use]
     pub fn configured(&self, name: &str) -> Option<Value> {
         let item = ITEMS.iter().find(|item| item.name == name)?;
         Some(self.directory.read(|book| item.value(book, 0)))
     }
 
-    /// Whether nothing may be changed at the moment: someone set it so.
+    /// Whether read-only mode is switched on.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
         self.directory.read(|book| book.configured_flag(READ_ONLY)) == Some(true)
     }
 
-    /// Has what is kept in memory follow the settings: which types the audit log writes. To be called at the start and
-    /// whenever the directory changed; changes by other sites come like that, too.
+    /// Applies the settings to in-memory state: the entry types that the audit log writes. Call it at startup and after
+    /// every directory change, which includes changes by other sites.
     pub fn obey_configuration(&self) {
         let off = self.directory.read(|book| book.configured_text(EVENTS_OFF)).unwrap_or_default();
         let off: BTreeSet<EventType> = words(&off).filter_map(EventType::parse).collect();
@@ -454,7 +455,7 @@ mod tests {
         }
     }
 
-    /// Who obeys each item that can be set. Those of system.rs and the days of a robot are for clients to read.
+    /// The reader of each settable item. Those of system.rs and a robot's days are for clients to read.
     const READERS: [(&str, &str); 23] = [
         ("audit_log_forward_endpoint", include_str!("events/syslog.rs")),
         ("auth_mode", include_str!("identity/harbor_settings.rs")),

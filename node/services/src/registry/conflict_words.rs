@@ -1,6 +1,6 @@
-//! A conflict in words: what it is about, and the fields in which its versions differ. Pure.
+//! Describes a conflict: its subject, and the fields in which its versions differ. Pure.
 //!
-//! Only fields that are named here are shown, so a new field of a record can't give a secret away.
+//! Only fields listed here are shown, so a new field of a record can't leak a secret.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -62,7 +62,7 @@ fn user_name(book: &DirectorySnapshot, id: u32) -> String {
     book.user_by_id(id).map_or_else(|| id.to_string(), |user| user.name.to_string())
 }
 
-/// The fields of the kinds that people edit; none of other kinds.
+/// Returns the fields of the kinds that users edit; none for other kinds.
 fn fields(book: &DirectorySnapshot, topic: &Topic, value: &Value) -> Fields {
     let mut all = Fields::default();
     if let Value::Label(it) = value {
@@ -105,7 +105,7 @@ fn fields(book: &DirectorySnapshot, topic: &Topic, value: &Value) -> Fields {
         all.text("limit of connections", it.limits.connections).text("limit of requests", it.limits.requests);
         all.text("limit of bytes", it.limits.bytes);
     } else if let Value::Configured(it) = value {
-        // The node keeps things of its own under this kind, too.
+        // The node also stores internal values under this kind.
         let is_setting = configuration_items().any(|name| name.as_bytes() == topic.key.as_bytes());
         all.text("value", is_setting.then_some(&it.value));
     } else if let Value::Project(project) = value
@@ -144,7 +144,7 @@ impl Version {
     }
 }
 
-/// The name of what a conflict is about, and the project that it belongs to.
+/// Returns the name of a conflict's subject, and its project.
 pub(super) fn subject(book: &DirectorySnapshot, topic: &Topic, versions: &[Version]) -> (String, Option<String>) {
     let own_name = versions.iter().filter_map(Version::value).find_map(|value| {
         if let Value::Label(it) = value {
@@ -176,7 +176,7 @@ pub(super) fn subject(book: &DirectorySnapshot, topic: &Topic, versions: &[Versi
     (own_name.or(by_key).unwrap_or_else(|| called(topic)), project.map(|project| project.name.to_string()))
 }
 
-/// For each version, what it says of the fields in which the versions differ.
+/// Returns each version's values for the fields in which the versions differ.
 pub(super) fn differences(book: &DirectorySnapshot, topic: &Topic, versions: &[Version]) -> Vec<Vec<DifferingField>> {
     let said: Vec<_> = versions.iter().map(|version| Some(fields(book, topic, version.value()?).0)).collect();
     let known = || said.iter().flatten();

@@ -1,5 +1,5 @@
-//! Copies of artifacts between repositories of this node: content by reference, then manifest by manifest through the one
-//! way in which manifests are published. No state: a copy that failed half-way is begun again and finds what is there.
+//! Copies artifacts between repositories of this node: content by reference, then each manifest through the normal
+//! publishing path. Stateless: a copy that failed half-way is restarted and reuses the parts already there.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::policy::{Permission, ProjectPermit, Resource, Verb};
 use storage::meta::{MountBlob, StoredManifest};
 
 const CREATE: Permission = Permission::new(Resource::Artifact, Verb::Create);
-/// To copy from a repository.
+/// The permission to copy from a repository.
 pub const PULL: Permission = Permission::new(Resource::Repository, Verb::Pull);
 
-/// Most manifests of one copy: an index, its children, and all that speaks about them.
+/// The most manifests of one copy: an index, its children, and all their accessories.
 const MAX_COPIED: usize = 2000;
 
 /// Most tags of one transaction, which other pushes wait for.
@@ -27,24 +27,24 @@ const TAGS_AT_ONCE: usize = 100;
 /// Most accessories copied along with one manifest.
 const MAX_ACCESSORIES: usize = 1000;
 
-/// What is to be copied, and whence.
+/// The source of a copy.
 #[derive(Debug)]
 pub struct CopySource<'a> {
-    /// Proof that it may be pulled there.
+    /// The permit to pull from the source.
     pub permit: &'a ProjectPermit,
-    /// Where it is.
+    /// The source repository.
     pub repository: &'a RepositoryName,
-    /// What.
+    /// The artifact to copy.
     pub reference: &'a Reference,
 }
 
 impl Registry {
-    /// Copies an artifact with its children, what speaks about them, and its tags. The tag it is asked for by names it in
-    /// `to` whatever it named there before; the others do where they are free. Returns those that were not.
+    /// Copies an artifact with its children, their accessories, and its tags. The requested tag is overwritten in `to`;
+    /// the other tags are copied only where they are free. Returns the tags that were not.
     ///
     /// # Errors
-    /// [`ShelfError::OfAnother`]; [`ShelfError::UnknownArtifact`]; [`ShelfError::Accessory`]; [`ShelfError::TooMany`]; what
-    /// publishing refuses. See [`CopyError`] for what is copied then.
+    /// [`ShelfError::OfAnother`]; [`ShelfError::UnknownArtifact`]; [`ShelfError::Accessory`]; [`ShelfError::TooMany`];
+    /// any error of publishing. See [`CopyError`] for what is copied then.
     pub async fn copy_artifact(
         &self,
         permit: &ProjectPermit,
@@ -72,8 +72,8 @@ impl Registry {
         self.carry_out(plan, sets_tags, Box::pin(copy)).await.map(|()| taken)
     }
 
-    /// Fetches what the source has at other sites, and checks the copy. Returns its manifests in order, with their tags,
-    /// and the tags that stay behind.
+    /// Fetches the source's content from other sites, and validates the copy. Returns its manifests in order, with
+    /// their tags, and the tags that are not copied.
     async fn plan_copy(
         &self,
         permit: &ProjectPermit,
@@ -112,7 +112,7 @@ impl Registry {
         found.filter(|_| named == Some(source.permit.project().scope)).ok_or(ShelfError::UnknownArtifact)
     }
 
-    /// The tags of an artifact that go along with it, and those that name another artifact in `to`.
+    /// Returns the artifact's tags that are copied, and those that name another artifact in `to`.
     async fn tags_for(
         &self,
         to: &RepositoryName,
@@ -126,8 +126,8 @@ impl Registry {
         Ok(tags.into_iter().partition(|tag| is_asked(tag) || !taken.contains(tag)))
     }
 
-    /// Every manifest to be copied: children before what names them, and what speaks about one after it. Adds to `tags`
-    /// those that attach signatures and the like; what is attached in `to` already is not replaced.
+    /// Lists every manifest to copy: children before their index, and accessories after their subject. Adds the
+    /// attachment tags of signatures and the like to `tags`; existing attachments in `to` are not replaced.
     async fn in_order(
         &self,
         from: &RepositoryName,
@@ -154,7 +154,7 @@ impl Registry {
                 return Err(ShelfError::TooMany { what: "manifests", most: MAX_COPIED });
             }
             let found = self.pushed_manifest(from, &Reference::Digest(digest)).await?;
-            // A sparse index names children that are not here; publishing says whether it may.
+            // A sparse index names children that are absent; publishing decides whether that is allowed.
             let Some(stored) = found else { continue };
             steps.extend(self.about(from, &digest, MAX_ACCESSORIES).await?.into_iter().map(Step::Look));
             let there = self.attached(to, &digest).await?;
@@ -171,7 +171,7 @@ impl Registry {
         Ok(order)
     }
 
-    /// Brings the blobs of a manifest to this site, and returns the sizes of those that `from` has here then.
+    /// Fetches a manifest's blobs to this site, and returns the sizes of those that `from` then has locally.
     async fn fetch_blobs(
         &self,
         from: &RepositoryName,
@@ -193,7 +193,7 @@ impl Registry {
         Ok(sizes)
     }
 
-    /// Makes the blobs of a manifest that the source has here part of `to`.
+    /// Mounts into `to` the blobs of a manifest that the source has locally.
     async fn mount_blobs(
         &self,
         permit: &ProjectPermit,

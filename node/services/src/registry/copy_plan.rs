@@ -1,8 +1,8 @@
-//! What a copy into a repository will add, checked as a whole before its first part is written.
+//! The plan of a copy into a repository, validated as a whole before its first part is written.
 //!
-//! A copy takes many transactions, and each part can be pulled as soon as it is there, often by more people than
-//! before. So whatever can refuse a copy is asked first. If it fails later all the same, the error names the parts that
-//! are there. They are not taken back: a push that ran meanwhile may have been promised the same ones.
+//! A copy takes many transactions, and each part can be pulled as soon as it is written, often by more users than
+//! before. So every check that can reject a copy runs first. If it still fails later, the error names the parts already
+//! written. They are not rolled back, because a concurrent push may have been promised the same ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,13 +14,13 @@ use storage::meta::MetaError;
 
 use super::{InternalFault, ManifestError, Registry};
 
-/// How long the home of the tags may take to accept a connection.
+/// The timeout for connecting to the home of the tags.
 const REACH: Duration = Duration::from_secs(30);
 
 /// Most digests that an error names.
 const NAMED: usize = 16;
 
-/// Why a copy did not complete.
+/// The failure of a copy.
 #[derive(Debug, thiserror::Error)]
 pub enum CopyError<E> {
     /// It was refused or failed, and nothing new is in the repository.
@@ -78,8 +78,8 @@ impl CopyPlan {
 }
 
 impl Registry {
-    /// Adds a manifest of `size` bytes to a plan, after its children. `offered` has the sizes of those of its blobs that the
-    /// source can give. A refusal leaves the plan as it was.
+    /// Adds a manifest of `size` bytes to a plan, after its children. `offered` has the sizes of those of its blobs
+    /// that the source can provide. A rejection leaves the plan unchanged.
     pub(super) async fn plan_manifest(
         &self,
         plan: &mut CopyPlan,
@@ -164,7 +164,7 @@ impl Registry {
         Ok(())
     }
 
-    /// The home of a repository's tags, if that is another site and no connection to it comes about.
+    /// Returns the home of a repository's tags, if that is another site and connecting to it fails.
     async fn home_out_of_reach(&self, repository: &RepositoryName) -> Option<String> {
         let mode = self.directory.read(|book| Some(book.project(&repository.project())?.settings.mode.clone()));
         let Some(TagMode::Home(home)) = mode else { return None };

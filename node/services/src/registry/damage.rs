@@ -1,4 +1,4 @@
-//! Damaged blobs: a repeated download has a blob checked, and a worker repairs damaged ones from other sites.
+//! Damaged blobs: a repeated download triggers a check, and a worker repairs damaged blobs from other sites.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -54,8 +54,8 @@ impl DamageState {
 }
 
 impl Registry {
-    /// Notes that a client downloads a whole blob. Returns `true` for the first repetition: a client does that when the
-    /// digest did not match.
+    /// Records a client's download of a whole blob. Returns `true` for the first repetition, since a client retries
+    /// when the digest did not match.
     #[must_use]
     pub fn is_repeated_download(&self, client: IpAddr, digest: &Digest) -> bool {
         let client = match client {
@@ -72,7 +72,7 @@ impl Registry {
         is_repeated && last & 1 == 0
     }
 
-    /// Has a blob checked, and returns whether it was found damaged within a short wait.
+    /// Starts a check of a blob, and returns whether it was found damaged within a short wait.
     pub async fn is_found_damaged(&self, digest: Digest) -> bool {
         let checks = Arc::clone(&self.damage.checks);
         let check = self.scope.run("check of a blob", async move { checks.check(digest).await });

@@ -7,7 +7,7 @@ use storage::meta::MetaError;
 
 use super::Registry;
 
-/// How long a delete that an authority made is waited for, so that the caller sees it here.
+/// The time to wait for an authority's delete to arrive, so that the caller sees it here.
 const HEARD: Duration = Duration::from_secs(2);
 
 impl Registry {
@@ -33,7 +33,7 @@ impl Registry {
     }
 }
 
-/// The outcome of a delete that only tidies up: what this site may not delete stays, and gives `skipped`.
+/// Maps the outcome of a cleanup delete: content that this site may not delete stays, and the result is `skipped`.
 pub(super) fn or_skipped<T>(outcome: Result<T, MetaError>, skipped: T) -> Result<T, MetaError> {
     match outcome {
         Err(MetaError::Content(refusal)) if refusal.is_for_authority() => Ok(skipped),

@@ -1,5 +1,5 @@
-//! What a manifest and its config say of an artifact: its kind, its children, and what is worth showing. Reads what was
-//! pushed, which is anyone's to have written.
+//! Extracts an artifact's kind, children and display details from its manifest and config. The input is pushed content
+//! and is untrusted.
 //!
 //! The parts of an image's config that are shown are passed on as JSON and not interpreted. The types of `oci-spec`
 //! 0.10 would change them: `Config` drops `Healthcheck`, `Platform` drops `os.version`, `Arch` reads `armbe` as
@@ -18,19 +18,19 @@ use storage::meta::StoredManifest;
 /// Longest config that is read to be shown, in bytes.
 pub(super) const MAX_CONFIG: u64 = 256 * 1024;
 
-/// Bytes of manifests and configs that are read for one answer.
+/// The bytes of manifests and configs read for one response.
 const MAX_READ: u64 = 8 << 20;
 
 /// Memory that they may take once parsed, by [`parsed_size`]. The largest manifest fits.
 const MAX_PARSED: u64 = 48 << 20;
 
-/// Children of indexes that are looked up for one answer.
+/// The children of indexes looked up for one response.
 const MAX_CHILDREN: usize = 2000;
 
-/// Tags that are shown in one answer, and those that each artifact may show whatever the others have.
+/// The most tags in one response, and the number that each artifact may show regardless of the others.
 const MAX_TAGS: (usize, usize) = (10_000, 100);
 
-/// What may still be read for an answer.
+/// The remaining read budget of a response.
 #[derive(Debug)]
 pub(super) struct Room {
     bytes: u64,
@@ -47,7 +47,7 @@ impl Default for Room {
     }
 }
 
-/// About the memory that JSON takes as a tree. Many small objects take a hundred times their text.
+/// Estimates the memory that JSON takes as a tree. Many small objects take a hundred times their text.
 fn parsed_size(json: &[u8]) -> u64 {
     let (mut size, mut in_string, mut is_escaped) = (json.len() as u64, false, false);
     for byte in json {
@@ -95,22 +95,22 @@ impl Room {
     }
 }
 
-/// What a manifest says.
+/// The details extracted from a manifest.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Described {
     /// `IMAGE`, `CHART` and the like, as Harbor calls them.
     pub kind: String,
     /// The media type of its config; its own when it has none.
     pub media_type: String,
-    /// What it says its artifact type is.
+    /// Its declared artifact type.
     pub artifact_type: Option<String>,
     /// Its annotations.
     pub annotations: BTreeMap<String, String>,
-    /// Its config, and the length of that.
+    /// Its config's digest and size.
     pub config: Option<(Digest, u64)>,
     /// The children of an index.
     pub children: Vec<Child>,
-    /// What of its config is shown.
+    /// The displayed fields of its config.
     pub extra: Map<String, Value>,
     /// The additions that it has by the paths of its layers: `readme.md`, `license`, `files`. Empty for an image.
     pub file_additions: Vec<&'static str>,
@@ -121,21 +121,21 @@ pub struct Described {
 pub struct Child {
     /// Its digest.
     pub digest: Digest,
-    /// Its number; 0 when it is not here, or too many are.
+    /// Its id; 0 if it is absent or there are too many children.
     #[serde(skip)]
     pub id: u32,
-    /// What it runs on.
+    /// Its platform.
     #[serde(default)]
     pub platform: Option<Platform>,
-    /// What the index says of it.
+    /// Its annotations in the index.
     #[serde(default)]
     pub annotations: Option<BTreeMap<String, String>>,
-    /// Where else it may be.
+    /// Its alternative download URLs.
     #[serde(default)]
     pub urls: Option<Vec<String>>,
 }
 
-/// What a child runs on.
+/// The platform of a child.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Platform {
@@ -146,7 +146,7 @@ pub struct Platform {
     /// Its version.
     #[serde(rename = "os.version")]
     pub os_version: String,
-    /// What it must be able to do.
+    /// The required features of the operating system.
     #[serde(rename = "os.features")]
     pub os_features: Vec<String>,
     /// The processor's variant.
@@ -158,12 +158,12 @@ pub struct Platform {
 struct Body {
     artifact_type: Option<String>,
     config: Option<Config>,
-    // Read one by one: what one of them says wrong is not the others' fault.
+    // Parsed one by one, so that a malformed entry does not affect the others.
     manifests: Vec<Value>,
     annotations: Option<BTreeMap<String, String>>,
 }
 
-/// What of a body says its kind: the rest, which may be long, is passed over.
+/// The fields of a manifest that determine its kind. The rest, which may be long, is skipped.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Types<'a> {
@@ -189,7 +189,7 @@ struct Config {
 }
 
 impl Described {
-    /// Reads a manifest. What of it can't be read says nothing.
+    /// Parses a manifest, ignoring the parts that can't be read.
     #[must_use]
     pub fn read(stored: &StoredManifest) -> Self {
         let own = stored.media_type.as_str();
@@ -210,7 +210,7 @@ impl Described {
         }
     }
 
-    /// Whether it is one image, and no index of many.
+    /// Whether it is a single image rather than an index.
     #[must_use]
     pub fn is_image(&self) -> bool {
         self.kind == "IMAGE" && self.config.is_some()
@@ -222,13 +222,13 @@ impl Described {
         self.kind == "CHART" && self.config.is_some()
     }
 
-    /// Whether something of its config is shown.
+    /// Whether any of its config is displayed.
     pub(super) fn shows_config(&self) -> bool {
         self.is_image() || matches!(self.kind.as_str(), "CHART" | "WASM" | "CNAI" | "MODEL")
     }
 }
 
-/// The media type and the kind of a manifest, as [`Described::read`] finds them, for one of thousands.
+/// Returns a manifest's media type and kind like [`Described::read`], but cheaply enough for thousands.
 pub(super) fn types(stored: &StoredManifest) -> (String, String) {
     let Types { artifact_type, config } = serde_json::from_slice(&stored.bytes).unwrap_or_default();
     let of_config = config.as_ref().map(|config| &*config.media_type);
@@ -237,7 +237,7 @@ pub(super) fn types(stored: &StoredManifest) -> (String, String) {
 
 fn media_type_and_kind(own: &str, of_config: Option<&str>, artifact_type: Option<&str>) -> (String, String) {
     let media_type = of_config.unwrap_or(own);
-    // The empty config says nothing of the kind, and the config of a model less than its artifact type.
+    // The empty config does not identify the kind, and a model's config is less specific than its artifact type.
     let said = artifact_type
         .filter(|said| media_type == media_type::OCI_EMPTY || (MODELS.contains(said) && kind(media_type) == "MODEL"));
     let is_index = matches!(own, media_type::OCI_INDEX | media_type::DOCKER_LIST);
@@ -248,7 +248,7 @@ fn media_type_and_kind(own: &str, of_config: Option<&str>, artifact_type: Option
 const MODELS: [&str; 2] =
     ["application/vnd.cncf.model.manifest.v1+json", "application/vnd.cnai.model.manifest.v1+json"];
 
-/// What Harbor calls an artifact whose config has this media type.
+/// Returns Harbor's kind for an artifact whose config has this media type.
 fn kind(media_type: &str) -> String {
     match media_type {
         "application/vnd.oci.image.config.v1+json" | "application/vnd.docker.container.image.v1+json" => "IMAGE".into(),
@@ -295,7 +295,7 @@ fn members(config: &[u8]) -> Option<Map<String, Value>> {
     serde_json::from_slice(&text).ok()
 }
 
-/// What of a config is shown: of an image what Harbor shows, of a chart all.
+/// Returns the displayed fields of a config: for an image those that Harbor shows, for a chart all.
 pub(super) fn extra(kind: &str, config: &[u8]) -> Map<String, Value> {
     let Some(mut config) = members(config) else { return Map::new() };
     if kind != "IMAGE" {
@@ -305,7 +305,7 @@ pub(super) fn extra(kind: &str, config: &[u8]) -> Map<String, Value> {
     shown.iter().filter_map(|name| config.remove_entry(*name)).collect()
 }
 
-/// The steps by which an image was built; `None` when its config is none.
+/// Returns an image's build steps; `None` if its config is invalid.
 pub(super) fn history(config: &[u8]) -> Option<Value> {
     let mut config = members(config)?;
     Some(config.remove("history").filter(Value::is_array).unwrap_or_else(|| Value::Array(Vec::new())))
@@ -314,7 +314,7 @@ pub(super) fn history(config: &[u8]) -> Option<Value> {
 /// The artifact type of a signature by cosign.
 pub(super) const COSIGN_SIGNATURE: &str = "application/vnd.dev.cosign.artifact.sig.v1+json";
 
-/// What Harbor calls an artifact that speaks about another.
+/// Returns Harbor's type name for an accessory.
 #[must_use]
 pub fn accessory_kind(artifact_type: Option<&str>) -> &'static str {
     match artifact_type {

@@ -21,10 +21,10 @@ const MAX_DEPTH: usize = 16;
 /// Most files and folders of one list.
 const MAX_LISTED: usize = 50_000;
 
-/// A text that artifacts have for people.
+/// A human-readable text of an artifact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArtifactText {
-    /// What the author says of it.
+    /// Its readme.
     Readme,
     /// Its licence.
     License,
@@ -130,7 +130,8 @@ fn tree(files: impl IntoIterator<Item = (String, u64)>) -> Result<Vec<ArtifactFi
 }
 
 impl Registry {
-    /// The readme or the licence of an artifact that is no image. A chart without a readme has an empty one, as in Harbor.
+    /// Returns the readme or licence of an artifact that is not an image. A chart without a readme has an empty one, as
+    /// in Harbor.
     ///
     /// # Errors
     /// [`ShelfError::UnknownArtifact`], [`ShelfError::NoAddition`], [`ShelfError::Unreadable`].
@@ -161,7 +162,7 @@ impl Registry {
         Ok(self.unpack(name, &stored, &layer.digest, text_in).await?.into())
     }
 
-    /// The files of an artifact that is no image.
+    /// Lists the files of an artifact that is not an image.
     ///
     /// # Errors
     /// As [`Registry::artifact_text`].

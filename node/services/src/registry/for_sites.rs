@@ -1,4 +1,4 @@
-//! Downloads for other sites: serves a blob while it arrives, and fetches one on a site's order.
+//! Downloads for other sites: serves a blob while it arrives, and fetches one at a site's request.
 
 use std::io;
 
@@ -14,10 +14,11 @@ use super::mirror::{Piece, ProxiedRepository};
 use crate::fetch::Download;
 use crate::mesh::services::SharedDownloads;
 
-/// No download is started on an order while this many are running. The other places of a project are for this site's clients.
+/// No download is started for another site while this many are running. A project's other slots are for this site's
+/// clients.
 const MAX_RUNNING: usize = 72;
 
-/// Nor for a site that has this many bytes already: they would cross the uplink again.
+/// No download is started for a site that already has this many bytes, since they would cross the uplink again.
 const MAX_PROGRESS: u64 = 4 << 20;
 
 impl SharedDownloads for Registry {
@@ -45,8 +46,8 @@ impl SharedDownloads for Registry {
 }
 
 impl Registry {
-    /// The download for an order of a site that may hold its repository, or else the answer. The rules are those of a pull
-    /// at this site: a manifest of the repository must name the blob.
+    /// Returns the download for a fetch order from a site that may hold its repository, or else the response to send.
+    /// The rules are those of a pull at this site: a manifest of the repository must name the blob.
     async fn follow_order(
         &self,
         peer: NodeKey,

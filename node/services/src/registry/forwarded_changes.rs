@@ -1,7 +1,7 @@
-//! Undoes the changes to tags and manifests that were signed at the request of a stolen site. Stores no state of its own.
+//! Undoes the changes to tags and manifests that were signed at the request of a stolen site.
 //!
-//! No verdict voids them, because an honest site signed them. Their actor names the site that asked, and a new record
-//! repeats the version before them. That record is marked too, so a corrected verdict can undo it in turn.
+//! No revocation voids them, because an honest site signed them. Their actor names the requesting site, and a new
+//! record restores the version before them. That record is marked too, so a corrected revocation can undo it in turn.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl Thefts {
     }
 }
 
-/// What earlier passes found, so that the next one reads only new records.
+/// The results of earlier passes, so that the next one reads only new records.
 #[derive(Default)]
 pub(super) struct UndoProgress {
     trust: Option<Arc<MeshTrust>>,
@@ -73,14 +73,14 @@ pub(super) struct UndoProgress {
 /// A head that has to be replaced.
 struct Reversal {
     head: StoredRecord,
-    /// What the replacement names; `None`: it deletes.
+    /// The digest that the replacement names; `None` for a delete.
     digest: Option<Digest>,
     value: Option<Vec<u8>>,
     is_for_this_site: bool,
 }
 
 impl Registry {
-    /// Undoes forwarded changes as verdicts arrive, for as long as it is polled.
+    /// Undoes forwarded changes as revocations arrive, for as long as it is polled.
     pub async fn follow_thefts(&self) {
         let (mut commits, mut progress) = (self.store.meta().commits(), UndoProgress::default());
         loop {
@@ -99,7 +99,7 @@ impl Registry {
         }
     }
 
-    /// Adds to a preview what this site and others would undo.
+    /// Adds the changes that this site and others would undo to a preview.
     pub(super) async fn preview_forwarded(&self, site: &str, preview: &mut RemovalPreview) -> Result<(), MetaError> {
         let Some((node, since)) = self.mesh.key_of(site).zip(preview.since) else { return Ok(()) };
         let mut thefts = Thefts::of(&self.store.meta().trust());
@@ -124,7 +124,7 @@ impl Registry {
         Ok(())
     }
 
-    /// Writes the reversals that are up to this site. Repeating it writes nothing.
+    /// Writes the reversals that this site is responsible for. Idempotent.
     pub(super) async fn undo_forwarded(&self, progress: &mut UndoProgress) -> Result<(), MetaError> {
         let meta = self.store.meta();
         let (trust, mut topics) = (meta.trust(), BTreeSet::new());
@@ -133,7 +133,7 @@ impl Registry {
             if thefts != progress.thefts {
                 (progress.thefts, progress.read_to) = (thefts, 0);
             }
-            // A verdict's lists, or the right to delete, may have arrived.
+            // A revocation's lists, or the right to delete, may have arrived.
             topics.clone_from(&progress.topics);
             progress.trust = Some(Arc::clone(&trust));
         }
@@ -168,7 +168,7 @@ impl Registry {
         Ok(())
     }
 
-    /// The topics of the marked records that arrived after a place, and the last place.
+    /// Returns the topics of the marked records that arrived after a sequence number, and the last sequence number.
     async fn marked_topics(&self, thefts: &Thefts, from: u64) -> Result<(BTreeSet<Topic>, u64), MetaError> {
         let (mut topics, mut after) = (BTreeSet::new(), from);
         loop {

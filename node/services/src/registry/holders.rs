@@ -1,4 +1,4 @@
-//! Which sites hold an image whole: asked of each.
+//! Queries each site for whether it holds a complete image.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use crate::mesh::some;
 use crate::policy::{AdminPermit, Permission, ProjectPermit};
 use ground::workers::places::WorkSlot;
 
-/// How long a site may take, with the way there.
+/// The timeout for one site, including the time to reach it.
 pub(super) const ANSWER: Duration = Duration::from_secs(8);
 
-/// What an image is made of. Only a caller who may read the image gets one.
+/// The parts of an image. Only a caller who may read the image can obtain one.
 #[derive(Clone, Debug)]
 pub struct ReadableImage {
     scope: ScopeId,
@@ -32,11 +32,11 @@ pub struct ReadableImage {
     parts: Arc<PlatformParts>,
     /// For each part, whether this site has it.
     here: Arc<[bool]>,
-    /// Why this site may not have it, if so.
+    /// The reason this site may not have it, if any.
     forbidden: Option<String>,
 }
 
-/// What a site says of the parts of an image: how many there are, how many it has, and whether the manifest is among them.
+/// A site's report on an image's parts: their total, the number it has, and whether that includes the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Parts {
     all: usize,
@@ -48,7 +48,7 @@ pub(super) struct Parts {
     is_whole: bool,
 }
 
-/// What a site lacks of an image.
+/// The extent to which a site lacks an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lack {
     Manifest,
@@ -57,7 +57,7 @@ pub(super) enum Lack {
 }
 
 impl Parts {
-    /// `had` answers for `parts.all`. `wanted` are the platforms of the site's policies; none means all.
+    /// `had` has one flag per entry of `parts.all`. `wanted` are the platforms of the site's policies; empty means all.
     pub(super) fn of(parts: &PlatformParts, had: &[bool], image: &Digest, wanted: &BTreeSet<String>) -> Self {
         let held: BTreeSet<_> = parts.all.iter().zip(had).filter_map(|(part, had)| had.then_some(part)).collect();
         let mut platforms = parts.whole_platforms(|part| held.contains(part));
@@ -68,7 +68,7 @@ impl Parts {
         Self { all, had, manifest: held.contains(image), platforms, is_whole }
     }
 
-    /// How much of the image is lacking, and when it will be fetched; `None` if it is whole.
+    /// Describes the missing parts and when they will be fetched; `None` if the image is complete.
     pub(super) fn lack(self) -> Option<(Lack, String)> {
         let Self { all, had, manifest, platforms, is_whole } = self;
         let platforms = some(platforms.iter().map(String::as_str));
@@ -100,7 +100,7 @@ impl Parts {
 }
 
 impl Registry {
-    /// The work of reading all manifests of an image. It may take long, so the caller chooses where it runs.
+    /// Returns a future that reads all manifests of an image. It may take long, so the caller chooses where it runs.
     pub fn readable_image(
         &self,
         (permit, permission): (&ProjectPermit, Permission),
@@ -114,7 +114,7 @@ impl Registry {
             let digest = found.ok_or(ShelfError::UnknownArtifact)?.digest;
             let parts = Arc::new(this.platform_parts(&name, digest).await?);
             let here = this.mesh.has(&scope, &parts.all).await.map_err(InternalFault::from)?.into();
-            // The name may have gone to another project while this waited for its turn.
+            // The name may have passed to another project while this was queued.
             let is_same = this.store.meta().scope(&name.project()).await.map_err(InternalFault::from)? == Some(scope);
             let forbidden = this.check_region(&name).err().map(|refusal| refusal.to_string());
             is_same
@@ -137,7 +137,8 @@ impl Registry {
         self.mesh.neighbours(is_excluded).await.iter().map(holder).collect()
     }
 
-    /// Why a pull of something that was pushed to the mesh would give it, or would not. Without a `turn`, no site is asked or named.
+    /// Explains why a pull of content pushed to the mesh would succeed or fail. Without a `turn`, no site is queried or
+    /// named.
     pub async fn why_from_sites(&self, image: &ReadableImage, turn: Option<WorkSlot>) -> Result<String, ShelfError> {
         if let Some(refusal) = &image.forbidden {
             return Ok(format!("the pull is refused: {refusal}"));
@@ -170,7 +171,8 @@ impl Registry {
         })
     }
 
-    /// Asks every site that may hold an image whether it does. `turn` is held until all have answered, also if the caller hangs up.
+    /// Asks every site that may hold an image whether it does. `turn` is held until all have responded, even if the
+    /// caller disconnects.
     pub async fn holders(&self, image: &ReadableImage, turn: WorkSlot) -> Result<ImageHolders, ShelfError> {
         let turn = Arc::new(turn);
         let ReadableImage { scope, name, digest, parts, here, forbidden } = image.clone();
@@ -245,7 +247,7 @@ impl Registry {
         project.map(|project| view.platforms_at(site, &project, name.path())).unwrap_or_default()
     }
 
-    /// How many of an image's manifests and blobs this site does not store.
+    /// Counts the manifests and blobs of an image that this site does not store.
     pub async fn parts_not_here(
         &self,
         _permit: &AdminPermit,
@@ -269,7 +271,7 @@ fn holder(site: String, has: Option<Parts>, seen: Option<u64>) -> ImageHolder {
     }
 }
 
-/// For each part, whether a site has it; `None` when it does not say.
+/// Returns for each part whether a site has it; `None` if the site does not respond.
 pub(super) async fn has_parts(
     member: &MeshMember,
     peer: NodeKey,

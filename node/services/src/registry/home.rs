@@ -1,5 +1,5 @@
-//! Tags of projects that have a home: what is pushed elsewhere is kept whole there, and acknowledged when the home has
-//! committed its tags. State: each site's places and rate at the home.
+//! Tags of projects that have a home. A push at another site is stored completely there, and acknowledged once the home
+//! has committed its tags. State: each site's slots and rate at the home.
 
 use std::collections::HashMap;
 use std::sync::PoisonError;
@@ -20,16 +20,17 @@ use crate::mesh::home::{Home, HomeTagRequest, HomeVerdict, HomeVerdictFuture};
 use storage::meta::{Act, ActorOrigin, Credential, MetaError, PublishManifest};
 use storage::store::StoreError;
 
-/// How long the home may need to hear of what it is to tag, and to get it.
+/// The time the home may need to learn of the manifest to tag, and to fetch it.
 const COMING: Duration = Duration::from_secs(30);
 
-/// Between two tries.
+/// The interval between attempts.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// How long tags committed at the home are waited for here, so that who pushed them finds them.
+/// The time to wait for tags committed at the home to arrive here, so that the pusher sees them.
 const HEARD: Duration = Duration::from_secs(5);
 
-/// For the requests of one site. Each keeps an exchange of the link while layers arrive, so none waits: the site asks again.
+/// The limits for one site's requests. Each occupies an exchange of the link while layers arrive, so none is queued:
+/// the site retries.
 const FROM_SITE: WorkLimits = WorkLimits { places: 12, places_each: 8, waiting: 0, waiting_each: 0 };
 
 /// The home signs these records, so the asking site's record limits do not count them. This is their default rate.
@@ -39,7 +40,7 @@ const RECORDS_AT_ONCE: u32 = 200_000;
 /// Most bytes of a request's id and actor together. Both go into the audit log.
 const MAX_NAMES: usize = 1024;
 
-/// The answer to a request that must not be carried out. The store checks that the home is this site.
+/// Returns the response for a request that must not be executed. The store checks that the home is this site.
 fn objection(mode: Option<&TagMode>, tagging: &HomeTagRequest) -> Option<HomeVerdict> {
     if tagging.tags.is_empty() || tagging.request.len() + tagging.actor.len() > MAX_NAMES {
         return Some(HomeVerdict::Refused("the request has no tags, or its id or actor is too long".into()));
@@ -78,7 +79,7 @@ impl HomeShares {
 }
 
 impl Registry {
-    /// Keeps a manifest here without its tags, and has the home of its project commit them.
+    /// Stores a manifest here without its tags, and has its project's home commit them.
     pub(super) async fn publish_at(&self, home: String, publish: PublishManifest) -> Result<(), ManifestError> {
         let tagging = HomeTagRequest {
             request: publish.act.request.to_string(),
@@ -117,7 +118,7 @@ impl Registry {
         }
     }
 
-    /// Ready when the tags name here what they name at the home.
+    /// Waits until the tags here point to the same digest as at the home.
     async fn hears_of(&self, tagging: &HomeTagRequest) -> Result<(), ManifestError> {
         for tag in &tagging.tags {
             let reference = Reference::Tag(tag.clone());
@@ -207,7 +208,7 @@ impl Home for Registry {
                 return HomeVerdict::NotYet;
             };
             self.tag_here(peer, project, tagging).await.unwrap_or_else(|error| match error {
-                // It is on its way, or will be.
+                // The manifest is in transit, or will be.
                 ManifestError::Fetch(why) => {
                     tracing::info!(%why, "the manifest that another site wants to tag has not arrived yet");
                     HomeVerdict::NotYet
@@ -215,7 +216,7 @@ impl Home for Registry {
                 ManifestError::Fault(InternalFault::Store(StoreError::Meta(MetaError::Immutable(refusal)))) => {
                     HomeVerdict::Refused(refusal.to_string())
                 }
-                // What happened is for this site's log.
+                // The details go only to this site's log.
                 ManifestError::Fault(fault) => {
                     tracing::error!(error = %fault, "tags of another site could not be committed");
                     HomeVerdict::Refused("the home site's store failed".into())

@@ -1,4 +1,4 @@
-//! Immutable tags outside the store, which enforces them: for answers, and to refuse a push early.
+//! Immutable tag checks for responses, and to reject a push early. The store does the enforcing.
 
 use protocol::record::governed::ImmutableRule;
 use protocol::view::ImmutableTags;

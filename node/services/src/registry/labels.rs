@@ -15,10 +15,11 @@ const PUT_ON: Permission = Permission::new(Resource::ArtifactLabel, Verb::Create
 const TAKE_OFF: Permission = Permission::new(Resource::ArtifactLabel, Verb::Delete);
 
 impl Registry {
-    /// Puts a label on the artifact a reference names.
+    /// Adds a label to an artifact.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::Directory`] for a label that is not there, or is on it already.
+    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::Directory`] if the label does not exist, or the artifact already
+    /// has it.
     pub async fn add_label(
         &self,
         permit: &ProjectPermit,
@@ -36,10 +37,10 @@ impl Registry {
         Ok(self.directory.change(&act, decide).await?)
     }
 
-    /// Takes a label off the artifact a reference names.
+    /// Removes a label from an artifact.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::Directory`] for a label that is not on it.
+    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::Directory`] if the artifact does not have it.
     pub async fn remove_label(
         &self,
         permit: &ProjectPermit,
@@ -57,8 +58,8 @@ impl Registry {
         Ok(self.directory.change(&act, decide).await?)
     }
 
-    /// Takes the labels off a manifest that was deleted: one pushed again later begins without. When that fails, they stay
-    /// on what nobody sees.
+    /// Removes the labels of a deleted manifest, so that a later push of it starts without them. On failure they stay
+    /// on the invisible manifest.
     pub(super) async fn forget_labels(&self, repository: &RepositoryName, digest: &Digest, act: &Act) {
         let has_any = self.directory.read(|book| book.labels_on(repository, digest).next().is_some());
         if !has_any {

@@ -1,7 +1,7 @@
-//! Changes of images that are old by their dates and reached this site only lately. State: one run's reading position.
+//! Image changes with old timestamps that reached this site only recently. State: one run's read cursor.
 //!
-//! A record bears the date of its author's clock, which may have been weeks behind. So the deletion of untagged images waits
-//! until a change has also been known here for long enough.
+//! A record's timestamp comes from its author's clock, which may have been weeks behind. So the deletion of untagged
+//! images waits until a change has also been known here for long enough.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +23,7 @@ const ON_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 #[derive(Debug)]
 pub(super) struct LateRecords {
     moment: Timestamp,
-    /// The place in the store's order of arrival up to which they were read.
+    /// The read cursor, in the store's order of arrival.
     place: u64,
     /// The earliest and the latest date in each repository.
     dates: BTreeMap<RepositoryName, (Timestamp, Timestamp)>,
@@ -37,7 +37,7 @@ impl LateRecords {
 }
 
 impl Registry {
-    /// The records that only seem to have this age.
+    /// Returns the records that have this age by their timestamps, but not by their arrival.
     pub(super) async fn late_records(&self, age: Duration) -> Result<LateRecords, MetaError> {
         let age = u64::try_from(age.max(ON_TIME).as_millis()).unwrap_or(u64::MAX);
         let moment = Timestamp(self.clock.now().0.saturating_sub(age));

@@ -1,5 +1,5 @@
-//! What a page needs to stay current: hints of changes (`journal`, filled by `observe`), the history of figures
-//! (`history`, filled by `series`), and the state of its session.
+//! Live updates for a web page: change hints (`journal`, filled by `observe`), the history of metrics (`history`,
+//! filled by `series`), and the state of its session.
 
 mod history;
 mod journal;
@@ -29,7 +29,7 @@ impl LiveState {
 }
 
 impl VisibleDirectory<'_> {
-    /// The caller, if it is a person or the machine's operator.
+    /// The caller, if it is a user or the machine's operator.
     pub fn session_user(self) -> Option<SessionUser> {
         let admin = self.sight.sees_all(self.book);
         self.own_account().map(|user| SessionUser { id: user.is.id, name: user.name.to_string(), admin })

@@ -28,24 +28,24 @@ fn disk_status(room: room::RoomStatus) -> DiskStatus {
     DiskStatus { total, available, refusing_uploads, ballast, coming: None }
 }
 
-/// What upkeep needs of the node.
+/// The node's components that maintenance needs.
 #[derive(Debug)]
 pub struct UpkeepParts {
-    /// What is kept.
+    /// The store.
     pub store: Arc<Store>,
-    /// What was done.
+    /// The audit log.
     pub audit: Arc<Audit>,
-    /// Room on the disk.
+    /// The disk space monitor.
     pub room: Room,
-    /// Copies of the metadata.
+    /// The metadata snapshots.
     pub snapshots: Snapshots,
     /// Most bytes a scrub reads in a second.
     pub scrub_rate: u64,
-    /// Time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Where runs go on when whoever asked hangs up.
+    /// The task scope in which runs continue after the caller disconnects.
     pub scope: TaskScope,
-    /// The data directory, for people.
+    /// The data directory, for display.
     pub data: String,
 }
 
@@ -56,7 +56,7 @@ pub struct Upkeep {
     started: (Timestamp, Duration),
     listen: OnceLock<Vec<String>>,
     jobs: Arc<Jobs<Registry>>,
-    /// Each party's share of the prefetch jobs.
+    /// Each tenant's slots for prefetch jobs.
     pub(super) prefetches: WorkSlots,
     pub(super) home_tags: super::home::HomeShares,
     /// The replication policies that fail or lag here.
@@ -67,7 +67,7 @@ pub struct Upkeep {
 }
 
 impl Upkeep {
-    /// Upkeep of a node that starts now.
+    /// Creates the maintenance state of a node that starts now.
     #[must_use]
     pub fn new(parts: UpkeepParts) -> Arc<Self> {
         let started = (parts.clock.now(), parts.clock.monotonic());
@@ -86,7 +86,7 @@ impl Upkeep {
         })
     }
 
-    /// Notes the addresses the node listens on; the first call counts.
+    /// Records the addresses the node listens on. Only the first call has an effect.
     pub fn listens_on(&self, addresses: Vec<String>) {
         let _ = self.listen.set(addresses);
     }
@@ -97,7 +97,7 @@ impl Upkeep {
         &self.jobs
     }
 
-    /// The audit log. Who asks for it has shown a permit, or is the node.
+    /// The audit log. The caller has checked a permit, or is the node itself.
     #[must_use]
     pub const fn audit(&self) -> &Arc<Audit> {
         &self.parts.audit
@@ -108,14 +108,14 @@ impl Upkeep {
         self.parts.room.status().is_ok_and(|room| room.refusing_uploads.is_some())
     }
 
-    /// Takes the ballast's room again when there is room to spare.
+    /// Restores the ballast file when there is enough free space.
     pub fn restore_ballast(&self) {
         if let Err(error) = self.parts.room.restore_ballast() {
             tracing::debug!(%error, "the ballast file is not in place");
         }
     }
 
-    /// The node at a glance, but for what is governed.
+    /// Returns the node's status, without the governance data.
     pub async fn status(&self) -> Result<Status, StoreError> {
         let parts = &self.parts;
         let uptime = parts.clock.monotonic().saturating_sub(self.started.1);
@@ -153,7 +153,7 @@ impl Upkeep {
 }
 
 impl Registry {
-    /// A node at a glance.
+    /// Returns the node's status.
     pub async fn status(&self, _permit: &AdminPermit) -> Result<Status, InternalFault> {
         let contested = self.directory.read(crate::directory::DirectorySnapshot::contested);
         let contested_ids = contested.iter().map(ToString::to_string).collect();
@@ -174,7 +174,7 @@ impl Registry {
         self.upkeep.audit()
     }
 
-    /// Where log-ins, refusals and pulls are noted.
+    /// The sink for audit entries of log-ins, rejections and pulls.
     #[must_use]
     pub fn audit_sink(&self) -> &AuditSink {
         self.upkeep.audit().sink()

@@ -18,21 +18,21 @@ use storage::store::StoreError;
 /// Most tags one push may set.
 const MAX_TAGS: usize = 100;
 
-/// Why a manifest was not given, taken or deleted.
+/// A failure to read, publish or delete a manifest.
 #[derive(Debug, thiserror::Error)]
 pub enum ManifestError {
-    /// The repository holds none of that name.
+    /// The repository has no such manifest.
     #[error("this repository holds no manifest of that name")]
     Unknown,
-    /// The body is none we store.
+    /// The body is not a supported manifest.
     #[error(transparent)]
     Invalid(#[from] manifest::ManifestParseError),
     /// The body does not hash to the digest in the URL.
     #[error("the body has the digest {actual}, not {expected}")]
     DigestMismatch {
-        /// What the URL says.
+        /// The digest in the URL.
         expected: Digest,
-        /// What the body has.
+        /// The digest of the body.
         actual: Digest,
     },
     /// Blobs or children it names are not in this repository.
@@ -46,14 +46,14 @@ pub enum ManifestError {
     /// A descriptor claims another length than the content has.
     #[error("the manifest says {digest} has {claimed} bytes, it has {actual}")]
     WrongSize {
-        /// The content.
+        /// The content's digest.
         digest: Digest,
-        /// The claim.
+        /// The descriptor's length.
         claimed: u64,
-        /// The length it has.
+        /// The content's actual length.
         actual: u64,
     },
-    /// The project is not there, and a push does not make it.
+    /// The project does not exist, and a push does not create it.
     #[error("the project does not exist, and this node does not create projects on push: create it first")]
     NoProject,
     /// Tags of the project are written elsewhere.
@@ -65,10 +65,10 @@ pub enum ManifestError {
          kept here, so push again later to set the tag"
     )]
     HomeAway(String),
-    /// The home of the project's tags is against it.
+    /// The home of the project's tags rejected the push.
     #[error("tags of this project are committed at {0}, which refused: {1}")]
     RefusedAtHome(String, String),
-    /// A tag that had to be new is there.
+    /// A tag that had to be new already exists.
     #[error("the tag {0} already exists")]
     TagExists(Tag),
     /// More tags than one push may set.
@@ -77,7 +77,7 @@ pub enum ManifestError {
         /// The number found.
         found: usize,
     },
-    /// More children than its record has room for.
+    /// More children than fit into its record.
     #[error("an index names at most {MAX_CHILDREN} manifests, fewer when their digests are long")]
     TooManyChildren,
     /// The project would use more than its quota.
@@ -93,7 +93,7 @@ pub enum ManifestError {
         /// The quota.
         limit: u64,
     },
-    /// A gate or a denial stops it.
+    /// A gate or a denial blocks it.
     #[error(transparent)]
     Refused(#[from] Box<PullRefusal>),
     /// Too many tags of the project wait for its gates.
@@ -101,13 +101,13 @@ pub enum ManifestError {
         "{MAX_HELD_TAGS} tags of this project wait for its gates: sign or drop some (`portolan held`), then push again"
     )]
     TooManyHeld,
-    /// Another site has it, or what it names, and it did not come.
+    /// Fetching it, or content that it references, from another site failed.
     #[error(transparent)]
     Fetch(#[from] FetchError),
-    /// Another registry has it, and it did not come.
+    /// Fetching it from an upstream registry failed.
     #[error(transparent)]
     Mirror(#[from] MirrorError),
-    /// Not the client's fault.
+    /// An internal error.
     #[error(transparent)]
     Fault(#[from] InternalFault),
 }
@@ -118,14 +118,14 @@ impl From<StoreError> for ManifestError {
     }
 }
 
-/// A manifest someone pushes.
+/// A request to push a manifest.
 #[derive(Clone, Debug)]
 pub struct ManifestPush {
-    /// By which name: the digest it must have, or a tag.
+    /// The digest that it must have, or a tag.
     pub reference: Reference,
-    /// More tags that shall name it (`?tag=`).
+    /// Additional tags for it (`?tag=`).
     pub tags: Vec<Tag>,
-    /// What the client says it is.
+    /// The media type that the client declared.
     pub media_type: Option<MediaType>,
     /// The exact bytes.
     pub body: Bytes,
@@ -133,25 +133,25 @@ pub struct ManifestPush {
     pub source_time: Option<SourceTime>,
 }
 
-/// A manifest that is now part of the repository, durable.
+/// A manifest that is durably stored in the repository.
 #[derive(Clone, Debug)]
 pub struct PushedManifest {
     /// Its digest.
     pub digest: Digest,
-    /// The manifest it speaks about.
+    /// The digest of its subject.
     pub subject: Option<Digest>,
-    /// The tags that name it since, or will when they are held.
+    /// The tags that now point to it, or will if they are pending.
     pub tags: Vec<Tag>,
     /// Whether its tags wait until it passes the gates.
     pub is_held: bool,
 }
 
-/// A manifest that is deleted, durable.
+/// The result of a durable manifest delete.
 #[derive(Clone, Debug)]
 pub struct Deleted {
-    /// The tags that named it, and are gone with it.
+    /// The tags that were deleted with it.
     pub tags: Vec<Tag>,
-    /// A live manifest that names it, so that it is served for as long as that is.
+    /// A live manifest that references it. It is served for as long as that one is.
     pub kept_by: Option<Digest>,
 }
 
@@ -168,18 +168,18 @@ impl Registry {
         }
     }
 
-    /// Counts a pull: the manifest was given, and not by its name alone.
+    /// Counts a pull that served the manifest's content, not just its name.
     pub fn count_pull(&self, permit: &Permit<PullRight>, reference: &Reference, digest: &Digest) {
         if !permit.ignores_pulls() {
             self.pulls.count(permit.repository(), *digest, reference, self.clock.now());
         }
     }
 
-    /// Publishes a manifest: checked, complete, and durable when this returns. The work goes on when the client hangs
-    /// up meanwhile.
+    /// Publishes a manifest, which is validated, complete and durable when this returns. The work continues if the
+    /// client disconnects.
     ///
     /// # Errors
-    /// [`ManifestError`]; then nothing was written.
+    /// [`ManifestError`]; nothing was written then.
     pub async fn push_manifest(
         &self,
         permit: &Permit<policy::PushRight>,
@@ -224,7 +224,7 @@ impl Registry {
         published
     }
 
-    /// Brings what a manifest names and another site has; whether all of it is here since.
+    /// Fetches a manifest's blobs and children from other sites. Returns whether all of them are now here.
     pub(super) async fn bring(
         &self,
         repository: &RepositoryName,
@@ -251,7 +251,7 @@ impl Registry {
         }
     }
 
-    /// Publishes by this site alone; the work goes on when the client hangs up meanwhile.
+    /// Publishes at this site alone. The work continues if the client disconnects.
     pub(super) async fn publish_here(&self, publish: PublishManifest) -> Result<(), ManifestError> {
         let store = Arc::clone(&self.store);
         let published = self.scope.run("publish manifest", async move { store.publish(publish).await }).await;
@@ -269,7 +269,7 @@ impl Registry {
         }
     }
 
-    /// The digest the body must have, and every tag of the push once.
+    /// Returns the digest that the body must have, and the push's tags without duplicates.
     fn name(push: &ManifestPush) -> Result<(Digest, Vec<Tag>), ManifestError> {
         let mut tags = push.tags.clone();
         let digest = match &push.reference {

@@ -1,5 +1,6 @@
-//! Members of projects, and rights over some repositories of one. Both are memberships, the second limited by a pattern;
-//! neither is found under the other's name, nor one of another project (CVE-2022-31667 and the like).
+//! Members of projects, and rights over some repositories of a project. Both are memberships, the second limited by a
+//! pattern. A lookup of one kind never finds the other kind, nor a membership of another project (CVE-2022-31667 and
+//! the like).
 
 use std::sync::Arc;
 
@@ -12,33 +13,33 @@ use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, GroupE
 use crate::policy::roles::{ROLES, role_name, role_permissions};
 use crate::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, rights};
 
-/// A membership as it is shown.
+/// A membership as the API shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProjectMembership {
     /// Its id.
     pub id: u32,
-    /// Who.
+    /// The user or group.
     pub entity: Entity,
     /// Their name.
     pub name: Arc<str>,
-    /// A pattern over the repositories it is limited to; `None`: all of the project.
+    /// A pattern that limits it to some repositories; `None`: the whole project.
     pub repositories: Option<String>,
-    /// The role. Of several, which only contradicting versions leave, the weakest: they may do no more than it allows.
+    /// The role. If conflicting versions left several, this is the weakest, which limits what the member may do.
     pub role: u32,
     /// The name of the role; empty when it was deleted.
     pub role_name: Arc<str>,
-    /// What the role allows.
+    /// The role's permissions.
     pub permissions: Vec<Permission>,
-    /// When it was made.
+    /// The time it was created.
     pub created: Timestamp,
 }
 
-/// Whom to make a member.
+/// The user or group to add as a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberSelector {
-    /// A person by id.
+    /// A user by id.
     User(u32),
-    /// A person by name.
+    /// A user by name.
     UserNamed(String),
     /// A group by id.
     Group(u32),
@@ -61,7 +62,7 @@ impl MemberSelector {
             Self::GroupOf(dn) => {
                 let source = book.implied_source(LDAP_GROUP, dn).unwrap_or_default();
                 let mapped = source.and_then(|source| book.groups_mapped_to(group_key(source, dn)).next());
-                // A provider's group may be called like a distinguished name.
+                // A provider's group may have a name that looks like a distinguished name.
                 let is_named = |group: &&GroupEntry| {
                     group.is.dn.eq_ignore_ascii_case(dn)
                         && (group.is.outside.is_none() || group.is.origin == LDAP_GROUP)
@@ -73,12 +74,12 @@ impl MemberSelector {
     }
 }
 
-/// The place of a role among the others: the built-in ones by falling power, then those that someone named.
+/// Returns a role's rank: the built-in roles from strongest to weakest, then custom ones.
 pub(super) fn place(role: u32) -> usize {
     ROLES.iter().position(|built_in| *built_in == role).unwrap_or(ROLES.len())
 }
 
-/// The roles a person has in a project, the strongest first.
+/// Returns a user's roles in a project, the strongest first.
 #[must_use]
 pub(super) fn roles_of(book: &DirectorySnapshot, project: &protocol::record::ScopeId, user: u32) -> Vec<u32> {
     let whole = book.memberships(project, user).filter(|(key, _)| key.repositories.is_none());
@@ -88,7 +89,7 @@ pub(super) fn roles_of(book: &DirectorySnapshot, project: &protocol::record::Sco
     roles
 }
 
-/// The role that says how a member is counted and shown.
+/// Returns the role by which a member is counted and shown.
 pub(super) fn weakest(member: &Member) -> Option<u32> {
     member.roles.iter().copied().max_by_key(|role| (place(*role), *role))
 }
@@ -106,7 +107,7 @@ fn shown(book: &DirectorySnapshot, key: &MemberKey, member: &Member) -> Option<P
     Some(ProjectMembership {
         id: member.id,
         entity: key.entity,
-        // An account that is gone leaves nothing; one that another site deleted may, for a moment.
+        // A deleted account leaves no membership, except briefly if another site deleted it.
         name: Arc::clone(name?),
         repositories: key.repositories.clone(),
         role,
@@ -116,7 +117,7 @@ fn shown(book: &DirectorySnapshot, key: &MemberKey, member: &Member) -> Option<P
     })
 }
 
-/// Whether a role is there and may be given by the holder of the permit.
+/// Checks that a role exists and that the permit's holder may assign it.
 pub(super) fn check_role(book: &DirectorySnapshot, permit: &ProjectPermit, role: u32) -> Result<(), DirectoryError> {
     if role_name(role).is_none() && book.role_by_id(role).is_none() {
         return Err(DirectoryError::Invalid(format!("there is no role {role}")));
@@ -146,7 +147,8 @@ pub(super) fn onboarded_group_name(
     format!("{name}@{}", book.source_state(source).unwrap_or_default().0)
 }
 
-/// Whether the holder of the permit may change or end a membership: nobody takes from others what they could not give.
+/// Checks that the permit's holder may change or end a membership: callers can't revoke a role that they could not
+/// assign.
 fn check_held(draft: &DirectoryDraft<'_>, permit: &ProjectPermit, id: u32) -> Result<(), DirectoryError> {
     let Some((_, member)) = draft.book.member_by_id(&permit.project().scope, id) else { return Ok(()) };
     let may = |role: &u32| rights::may_unseat(draft.book, permit.holder(), *role, permit.name());
@@ -158,7 +160,7 @@ fn check_held(draft: &DirectoryDraft<'_>, permit: &ProjectPermit, id: u32) -> Re
     ))
 }
 
-/// The membership `id` of a project if it is of the kind that was asked for.
+/// Returns the membership `id` of a project if it is of the requested kind.
 fn find(
     book: &DirectorySnapshot,
     permit: &ProjectPermit,
@@ -171,7 +173,7 @@ fn find(
 }
 
 impl Registry {
-    /// The members of a project, or (`limited`) who has a right over some repositories, by name.
+    /// Lists a project's members, or with `limited` the holders of rights over some repositories, sorted by name.
     #[must_use]
     pub fn memberships(&self, permit: &ProjectPermit, limited: bool) -> Vec<ProjectMembership> {
         let mut all: Vec<_> = self.directory.read(|book| {
@@ -191,11 +193,11 @@ impl Registry {
         self.directory.read(|book| find(book, permit, id, false))
     }
 
-    /// Makes someone a member, or gives them a role in the repositories of a pattern; gives back the id.
+    /// Adds a member, or assigns a role in the repositories that match a pattern. Returns the id.
     ///
     /// # Errors
-    /// [`DirectoryError`]; [`DirectoryError::Refused`] for a role that allows more than the giver may do, unless the
-    /// giver administers the project.
+    /// [`DirectoryError`]; [`DirectoryError::Refused`] for a role that allows more than the caller may do, unless the
+    /// caller administers the project.
     pub async fn add_member(
         &self,
         permit: &ProjectPermit,
@@ -215,10 +217,10 @@ impl Registry {
         self.directory.change(&act, decide).await
     }
 
-    /// Gives a member another role.
+    /// Changes a member's role.
     ///
     /// # Errors
-    /// As [`Registry::add_member`]; [`DirectoryError::Refused`] also for a member who may do more than the changer.
+    /// As [`Registry::add_member`]; [`DirectoryError::Refused`] also for a member who may do more than the caller.
     pub async fn change_member(
         &self,
         permit: &ProjectPermit,
@@ -237,10 +239,10 @@ impl Registry {
         self.directory.change(&act, decide).await
     }
 
-    /// Ends a membership, or (`limited`) a right over some repositories.
+    /// Removes a membership, or with `limited` a right over some repositories.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`]; [`DirectoryError::Refused`] for a member who may do more than the remover.
+    /// [`DirectoryError::Absent`]; [`DirectoryError::Refused`] for a member who may do more than the caller.
     pub async fn remove_member(
         &self,
         permit: &ProjectPermit,

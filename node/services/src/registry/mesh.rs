@@ -1,4 +1,4 @@
-//! The mesh, for administrators: who is in it, who is invited, whose rights end. Owns nothing: the site does.
+//! Mesh administration: sites, invitations and revocations. The site owns all state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,11 +20,11 @@ use crate::policy::AdminPermit;
 use storage::audit::{AuditDraft, AuditEvent, AuditResource};
 use storage::meta::Operation;
 
-/// Most names of a list of secrets.
+/// The most names in a list of secrets.
 const MAX_NAMED: usize = 1000;
 
 impl Registry {
-    /// This site among others: for requests that travel.
+    /// This site's mesh handle, for forwarded requests.
     #[must_use]
     pub const fn site(&self) -> &Arc<Site> {
         &self.mesh
@@ -36,13 +36,13 @@ impl Registry {
         MeshOverview { congestion_control: Some(control), ..self.mesh.shown().await }
     }
 
-    /// Whether this site is about to leave its mesh: until that is decided nothing is changed here.
+    /// Whether this site is about to leave its mesh. Until that is decided, it accepts no changes.
     #[must_use]
     pub fn is_leaving(&self) -> bool {
         self.mesh.is_leaving()
     }
 
-    /// Invites a site; the token to hand to its machine.
+    /// Invites a site. Returns the token for its machine.
     pub async fn invite(
         &self,
         permit: &AdminPermit,
@@ -55,7 +55,7 @@ impl Registry {
         Ok(token.to_string())
     }
 
-    /// Removes a lost site and invites a machine in its place; the token to hand to that. Repeating it gives a new token.
+    /// Removes a lost site and invites a replacement machine. Returns its token; repeating the call issues a new one.
     pub async fn replace_site(
         &self,
         permit: &AdminPermit,
@@ -71,7 +71,7 @@ impl Registry {
         self.invite(permit, invite, request).await
     }
 
-    /// Invites several sites, or none; each with its token.
+    /// Invites several sites, all or none. Returns each with its token.
     pub async fn invite_all(
         &self,
         permit: &AdminPermit,
@@ -86,7 +86,7 @@ impl Registry {
         Ok(tokens.into_iter().map(|(site, token)| (site, token.to_string())).collect())
     }
 
-    /// Makes a key by which machines may ask to be let in; the token for all of them.
+    /// Creates an enrolment key with which machines may request to join. Returns the token that they all use.
     pub async fn enrol(
         &self,
         permit: &AdminPermit,
@@ -102,12 +102,12 @@ impl Registry {
         Ok(token.to_string())
     }
 
-    /// Machines that ask, and what lets others come.
+    /// Lists pending join requests, and the invitations and keys that admit other machines.
     pub async fn pending(&self, _permit: &AdminPermit) -> Result<PendingJoins, MeshError> {
         self.mesh.pending().await
     }
 
-    /// Lets a machine in that asks; what its site is called.
+    /// Approves a machine's join request. Returns its site's name.
     pub async fn approve(
         &self,
         permit: &AdminPermit,
@@ -121,21 +121,21 @@ impl Registry {
         Ok(site)
     }
 
-    /// Turns a machine away that asks.
+    /// Denies a machine's join request.
     pub async fn deny(&self, permit: &AdminPermit, machine: &str, request: &Arc<str>) -> Result<(), MeshError> {
         self.mesh.deny(machine).await?;
         self.note_site(permit, machine, json!({ "denied": true }), request);
         Ok(())
     }
 
-    /// Takes back an invitation, or an enrolment key.
+    /// Withdraws an invitation or an enrolment key.
     pub async fn withdraw(&self, permit: &AdminPermit, name: &str, request: &Arc<str>) -> Result<(), MeshError> {
         self.mesh.withdraw(name).await?;
         self.note_site(permit, name, json!({ "withdrawn": true }), request);
         Ok(())
     }
 
-    /// Ends a site's rights, at once and everywhere it is heard of.
+    /// Revokes a site's rights, effective at once at every site that receives the revocation.
     pub async fn end_site(
         &self,
         permit: &AdminPermit,
@@ -156,7 +156,7 @@ impl Registry {
         Ok(RemovedSite { rotate, ..ended })
     }
 
-    /// What would come of ending a site that fell into other hands. Changes nothing.
+    /// Previews the revocation of a compromised site. Changes nothing.
     pub async fn outlook(
         &self,
         _permit: &AdminPermit,
@@ -169,7 +169,7 @@ impl Registry {
         Ok(preview)
     }
 
-    /// The projects that any grant of a site let it hold, also after its rights ended.
+    /// Returns the projects that any grant of a site let it hold, even after its revocation.
     fn scopes_of(&self, site: &str) -> BTreeSet<ScopeId> {
         let Some(node) = self.mesh.key_of(site) else { return BTreeSet::new() };
         let trust = self.store.meta().trust();
@@ -182,17 +182,17 @@ impl Registry {
         })
     }
 
-    /// Changes facts about a site.
+    /// Changes a site's labels.
     pub async fn label_site(&self, _permit: &AdminPermit, site: &str, labels: Labels) -> Result<Labels, MeshError> {
         self.mesh.label(site, labels).await
     }
 
-    /// Stops another authority until the root speaks.
+    /// Suspends another authority until the root decides.
     pub async fn suspend_site(&self, permit: &AdminPermit, site: &str, request: &Arc<str>) -> Result<(), MeshError> {
         self.mesh.suspend(site, self.act(permit.actor(), request)).await
     }
 
-    /// Asks a site whether it is there.
+    /// Pings a site.
     pub async fn ping_site(&self, _permit: &AdminPermit, site: &str) -> Result<SitePing, MeshError> {
         self.mesh.ping(site).await
     }
@@ -202,7 +202,7 @@ impl Registry {
         self.mesh.reachability().await
     }
 
-    /// A request for the machine that has the root key.
+    /// Builds a signing request for the machine that has the root key.
     pub async fn ask_root(
         &self,
         permit: &AdminPermit,
@@ -213,7 +213,7 @@ impl Registry {
         self.mesh.request(what, site, self.act(permit.actor(), request)).await
     }
 
-    /// Takes in what the root has said; what that was.
+    /// Ingests the root's signed statements. Returns their descriptions.
     pub async fn hear_root(
         &self,
         permit: &AdminPermit,
@@ -225,7 +225,7 @@ impl Registry {
         Ok(said)
     }
 
-    /// Notes what is no record of this site's own.
+    /// Audits an action for which this site writes no record of its own.
     pub(super) fn note_site(&self, permit: &AdminPermit, name: &str, after: serde_json::Value, request: &Arc<str>) {
         let told = AuditEvent { after: Some(after), ..AuditEvent::done(Operation::Update, AuditResource::Site, name) };
         self.audit_sink().note(AuditDraft { act: self.act(permit.actor(), request), told });
@@ -238,7 +238,7 @@ fn audited(invite: &SiteToInvite) -> (String, serde_json::Value) {
     (site.clone(), json!({ "invited": { "authority": authority, "projects": projects, "may_delete": may_delete } }))
 }
 
-/// Whose secrets a site may know that had these projects.
+/// Lists the accounts whose secrets a site with these projects may know.
 fn to_rotate(book: &DirectorySnapshot, had: &BTreeSet<ScopeId>, was_authority: bool) -> SecretsToRotate {
     let robots = book.robots().filter(|robot| robot.scope.is_none_or(|scope| had.contains(&scope)));
     let members: BTreeSet<u32> = had
@@ -249,7 +249,7 @@ fn to_rotate(book: &DirectorySnapshot, had: &BTreeSet<ScopeId>, was_authority: b
             Entity::Group(id) => book.members_of_groups(&[id].into()).into_iter().collect(),
         })
         .collect();
-    // An authority holds every password verifier. Any site may hold those of people with a list of sites to log in at.
+    // An authority holds every password verifier. Any site may hold those of users with a list of sites to log in at.
     let people = book.users().filter(|user| {
         was_authority || user.is.administrator || members.contains(&user.is.id) || book.login_at(user).is_some()
     });

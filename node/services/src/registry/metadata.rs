@@ -1,7 +1,7 @@
-//! What is set about a project under the names Harbor's clients know: which names there are and what they may hold.
+//! Project settings under the names that Harbor's clients use, and their valid values.
 //!
-//! `public` and `sparse` are part of a project's settings; the rest are texts of its metadata. None of them names an
-//! object by its id: that of a retention policy could be another project's (CVE-2022-31670).
+//! `public` and `sparse` are part of a project's settings; the rest are texts in its metadata. None of them refers to
+//! an object by id, since a retention policy's id could belong to another project (CVE-2022-31670).
 
 use std::sync::Arc;
 
@@ -19,9 +19,9 @@ pub const PUBLIC: &str = "public";
 pub const SPARSE: &str = "sparse";
 /// The site that alone commits tags; unset: every site does.
 pub const TAG_HOME: &str = "tag_home";
-/// When retention runs.
+/// The schedule of retention.
 pub const RETENTION_SCHEDULE: &str = "retention_schedule";
-/// The sites whose silence does not stop retention.
+/// The sites that do not block retention when they are unreachable.
 pub const RETENTION_WITHOUT_SITES: &str = "retention_without_sites";
 /// Whether a site serves a tag's last whole version while the newest can't be fetched. On unless `false`.
 pub const TAG_FALLBACK: &str = "tag_fallback";
@@ -29,26 +29,26 @@ pub const TAG_FALLBACK: &str = "tag_fallback";
 pub const COMPLETE_PULLS: &str = "complete_pulls";
 /// Whether a mirror's request whose name begins with this proxy project names the project. Unset: only for Docker Hub.
 pub const IN_PATH: &str = "proxy_cache_in_path";
-/// Where the vulnerabilities that are not counted are kept, as JSON. Has a way of its own and is none of the names.
+/// The key of the ignored vulnerabilities, stored as JSON. It has its own route and is not a metadata name.
 pub const ALLOWLIST: &str = "cve_allowlist";
-/// Where the id of the project's scanner is kept. It is none of the names either.
+/// The key of the id of the project's scanner. It is not a metadata name either.
 pub const SCANNER: &str = "scanner_id";
 
-/// What one name may hold.
+/// The valid values of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Holds {
     Flag,
     Severity,
     Number,
-    /// A number of things, or -1: any number.
+    /// A count, or -1 for no limit.
     Count,
-    /// What only projects have that stand for another registry.
+    /// A setting that only proxy projects have.
     OfProxy,
     /// The name of a site.
     Site,
     /// Names or labels of sites.
     Sites,
-    /// When something runs.
+    /// A schedule.
     Schedule,
 }
 
@@ -91,10 +91,10 @@ fn flag(text: &str) -> Option<bool> {
     }
 }
 
-/// What `name` is set to by `value`, in the one spelling it is kept in.
+/// Validates `value` for `name` and returns it in its stored spelling.
 ///
 /// # Errors
-/// [`DirectoryError::Invalid`] for a name there is not, and for what it can't hold.
+/// [`DirectoryError::Invalid`] for an unknown name or an invalid value.
 pub fn normal(name: &str, value: &str) -> Result<String, DirectoryError> {
     let Some((_, holds)) = NAMES.iter().find(|(known, ..)| *known == name) else {
         return Err(DirectoryError::Invalid(format!("{name} is not a project setting")));
@@ -122,7 +122,7 @@ pub fn normal(name: &str, value: &str) -> Result<String, DirectoryError> {
     kept.ok_or_else(|| DirectoryError::Invalid(format!("{name} can't be {}", value.escape_default())))
 }
 
-/// Everything that is set, by name.
+/// Returns all settings that are set, by name.
 #[must_use]
 pub fn all(settings: &ProjectSettings) -> Metadata {
     let known = |(name, _): &(&String, &String)| NAMES.iter().any(|(known, ..)| known == name);
@@ -139,7 +139,7 @@ pub fn all(settings: &ProjectSettings) -> Metadata {
 }
 
 impl ProjectChange {
-    /// Also sets `name`; `None`: takes back what is set.
+    /// Adds a change that sets `name`, or unsets it with `None`.
     ///
     /// # Errors
     /// As [`normal`].
@@ -150,7 +150,7 @@ impl ProjectChange {
             TAG_HOME => self.mode = Some(kept.map_or(TagMode::Converge, TagMode::Home)),
             SPARSE => self.sparse = Some(kept.is_some_and(|kept| kept == "true")),
             _ if NAMES.iter().any(|(known, ..)| *known == name) => self.metadata.push((name.to_owned(), kept)),
-            // Takes back nothing: what is kept beside the names is not for this way.
+            // Unsets nothing: keys that are not metadata names can't be changed this way.
             _ => {}
         }
         Ok(())
@@ -178,7 +178,7 @@ fn check_retention_right(
 }
 
 impl Registry {
-    /// Sets something that is not set yet.
+    /// Adds a setting that is not set yet.
     pub async fn add_metadata(
         &self,
         permit: &ProjectPermit,
@@ -202,7 +202,7 @@ impl Registry {
         self.directory.change(&act, decide).await
     }
 
-    /// Changes what is set about a project.
+    /// Changes a project's settings.
     pub async fn change_project(
         &self,
         permit: &ProjectPermit,
@@ -219,7 +219,7 @@ impl Registry {
         self.directory.change(&act, decide).await
     }
 
-    /// A home that is no site would end all pushes.
+    /// Rejects a home that is not a site, which would block all pushes.
     fn check_home(&self, change: &ProjectChange) -> Result<(), DirectoryError> {
         match &change.mode {
             Some(TagMode::Home(site)) if *site != self.mesh.name() && self.mesh.node_let_in(site).is_none() => {
@@ -267,7 +267,7 @@ mod tests {
         }
     }
 
-    /// Something else than the default, for each name of projects that stand for others.
+    /// A non-default value for each setting of proxy projects.
     const SET: [(&str, &str); 12] = [
         ("proxy_cache_local_on_not_found", "true"),
         ("proxy_referrer_api", "false"),

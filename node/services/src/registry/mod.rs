@@ -1,4 +1,4 @@
-//! What the product does: the rules of a registry, without HTTP.
+//! The registry's business logic, without HTTP.
 //!
 //! Every method takes a permit of [`crate::policy`] that proves the caller may perform that action. It returns a value
 //! or an error enum defined in the same file; the HTTP server turns them into status codes.
@@ -130,13 +130,13 @@ pub use storage::blobs::OpenBlob;
 pub use storage::meta::{Listing, Page, Referrer, StoredManifest};
 pub use storage::uploads::{SessionInfo, UploadId, Writer};
 
-/// Why something failed that is nobody's fault but ours, or the disk's.
+/// An internal error: storage failed or a task was lost.
 #[derive(Debug, thiserror::Error)]
 pub enum InternalFault {
-    /// The store.
+    /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The task that carried the work.
+    /// The task that ran the work was lost.
     #[error(transparent)]
     Lost(#[from] LostTask),
 }
@@ -147,41 +147,41 @@ impl From<MetaError> for InternalFault {
     }
 }
 
-/// What may be set about a registry's rules.
+/// The configurable rules of a registry.
 #[derive(Clone, Copy, Debug)]
 pub struct RegistryRules {
-    /// How projects come to be.
+    /// The rule for creating projects.
     pub create: ProjectCreation,
-    /// Most items a page has.
+    /// The most items on a page.
     pub page: usize,
 }
 
-/// What a registry is made of.
+/// The dependencies of a registry.
 #[derive(Clone, Debug)]
 pub struct OpenRegistry {
-    /// What is here.
+    /// The local store.
     pub store: Arc<Store>,
-    /// Who and what is governed.
+    /// The directory of accounts, projects and rules.
     pub directory: Arc<Directory>,
-    /// Where its work runs.
+    /// The task scope for its work.
     pub scope: TaskScope,
-    /// Time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Randomness.
+    /// The source of randomness.
     pub entropy: Arc<dyn Entropy>,
-    /// What may be set.
+    /// The configurable rules.
     pub rules: RegistryRules,
-    /// What runs now and then.
+    /// The maintenance jobs.
     pub upkeep: Arc<Upkeep>,
-    /// This site among others.
+    /// This site's mesh handle.
     pub mesh: Arc<Site>,
-    /// What brings content that is not here.
+    /// The downloader for missing content.
     pub fetch: Fetch,
-    /// Content of other registries.
+    /// The proxy cache.
     pub mirror: Mirror,
-    /// What this node had before it joined, when not all of it is in the mesh yet.
+    /// The migration of this node's pre-join data, while it is unfinished.
     pub migration: Option<Arc<Migration>>,
-    /// Projects that were made twice.
+    /// The handler of duplicate projects.
     pub twins: Arc<TwinProjects>,
 }
 
@@ -203,9 +203,9 @@ pub struct Registry {
     unseen_sites: Arc<placement::UnseenSites>,
     bundles: Arc<bundle::BundleState>,
     pulls: Arc<PullLog>,
-    /// Peers' questions about pulls are read one at a time.
+    /// Peers' queries about pulls are processed one at a time.
     pull_reports: Arc<tokio::sync::Semaphore>,
-    /// Held from counting a person's saved searches until the new one is stored.
+    /// Held from counting a user's saved searches until the new one is stored.
     saving_search: Arc<tokio::sync::Mutex<()>>,
     outage: Arc<outage::OutageState>,
     copies: Arc<copies::CopiesState>,
@@ -225,7 +225,7 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// A registry made of these.
+    /// Creates a registry.
     #[must_use]
     pub fn new(parts: OpenRegistry) -> Self {
         let damage = Arc::new(damage::DamageState::new(&parts));
@@ -279,22 +279,22 @@ impl Registry {
         }
     }
 
-    /// Who and what is governed.
+    /// The directory of accounts, projects and rules.
     #[must_use]
     pub const fn directory(&self) -> &Arc<Directory> {
         &self.directory
     }
 
-    /// Notes the pulls that were counted since the last time: to be called now and then, and before the store closes.
+    /// Stores the pulls counted since the last call. Call it periodically, and before the store closes.
     ///
     /// # Errors
-    /// [`InternalFault`]; what could not be noted is tried again with the next.
+    /// [`InternalFault`]; counts that were not stored are retried by the next call.
     pub async fn note_pulls(&self) -> Result<(), InternalFault> {
         self.notice_pulls(self.pulls.flush(self.store.meta()).await?);
         Ok(())
     }
 
-    /// Now.
+    /// The current time.
     #[must_use]
     pub fn now(&self) -> protocol::Timestamp {
         self.clock.now()
@@ -316,7 +316,7 @@ impl Registry {
         Page { after, limit: limit.unwrap_or(self.rules.page).clamp(1, self.rules.page) }
     }
 
-    /// The project a push goes to: made, private, when it is missing and the rules let a push make it.
+    /// Returns a push's project. A missing one is created as private, if the rules allow that.
     async fn project_for_push(&self, name: &ProjectName, act: &Act) -> Result<Option<StoredProject>, InternalFault> {
         if let Some(project) = self.store.meta().project(name).await? {
             return Ok(Some(project));
@@ -326,9 +326,9 @@ impl Registry {
         }
         let made = self.make_project(act, NewProject::named(name.clone()), None).await;
         match made {
-            // Another push was faster.
+            // A concurrent push may have created it.
             Ok(_) | Err(DirectoryError::Exists(_)) => Ok(self.store.meta().project(name).await?),
-            // It is to be made where it counts.
+            // It must be created at a site that may govern.
             Err(DirectoryError::NotHere) => Ok(None),
             Err(DirectoryError::Meta(error)) => Err(error.into()),
             Err(error) => Err(MetaError::Engine(error.to_string()).into()),

@@ -57,7 +57,7 @@ impl Registry {
         Ok(closed.iter().filter(|project| project.unseen).map(|project| project.name.to_string()).collect())
     }
 
-    /// What was deleted, in all projects or in those of one name. Each list has at most `limit` entries.
+    /// Lists the deleted content of all projects, or of those with one name. Each list has at most `limit` entries.
     pub async fn deleted_content(
         &self,
         _permit: &AdminPermit,

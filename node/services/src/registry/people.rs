@@ -1,4 +1,4 @@
-//! People and groups: the rules of their accounts. What the directory decides of each is decided there.
+//! The account rules for users and groups. The directory applies its own rules separately.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -12,22 +12,22 @@ use crate::policy::{AdminPermit, CreateUser, PersonPermit, SystemPermit, rights}
 /// Most characters of a comment, as Harbor has it.
 const MAX_COMMENT: usize = 30;
 
-/// Why an account was not made or changed.
+/// A failure to create or change an account.
 #[derive(Debug, thiserror::Error)]
 pub enum PeopleError {
-    /// The directory is against it.
+    /// The directory rejected the change.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
-    /// The password is too easy.
+    /// The password is too weak.
     #[error(transparent)]
     Weak(#[from] WeakPassword),
-    /// The password is the one of before.
+    /// The new password equals the old one.
     #[error("the new password is the same as the old one: choose another")]
     Same,
-    /// The password of before is another.
+    /// The old password is wrong.
     #[error("the old password is wrong")]
     WrongPassword,
-    /// A password could not be checked or kept.
+    /// A password could not be checked or stored.
     #[error(transparent)]
     Auth(AuthError),
 }
@@ -43,18 +43,18 @@ impl From<AuthError> for PeopleError {
     }
 }
 
-/// A person who shall have an account.
+/// A request to create a user.
 #[derive(Clone, Debug)]
 pub struct NewPerson {
     /// The name.
     pub name: String,
-    /// What is known of the person.
+    /// The user's profile.
     pub profile: Profile,
     /// The password.
     pub password: ClientSecret,
 }
 
-/// A password someone wants.
+/// A request to change a password.
 #[derive(Clone, Debug)]
 pub struct NewPassword {
     /// The current password; required when users change their own.
@@ -63,14 +63,14 @@ pub struct NewPassword {
     pub new: ClientSecret,
 }
 
-/// Where a request came from, and its id.
+/// The origin and id of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestOrigin<'a> {
     /// The authenticator that checks passwords.
     pub auth: &'a Authenticator,
-    /// Whose share of the places where passwords are checked it takes.
+    /// The client address that is charged for password check slots.
     pub party: Option<IpAddr>,
-    /// The request.
+    /// The request's id.
     pub request: &'a Arc<str>,
 }
 
@@ -85,7 +85,7 @@ fn check_profile(profile: &Profile) -> Result<(), DirectoryError> {
 }
 
 impl Registry {
-    /// Makes a person's account, which is no administrator's; gives back its id.
+    /// Creates a user without administrator rights. Returns the id.
     pub async fn create_person(
         &self,
         permit: &CreateUser,
@@ -94,7 +94,7 @@ impl Registry {
     ) -> Result<u32, PeopleError> {
         check_profile(&new.profile)?;
         check_rules(&new.password)?;
-        // Hashing is dear: what will be refused anyway is refused before.
+        // Hashing is expensive, so reject an invalid request first.
         self.directory.consider(|draft| draft.create_user(&new.name, &new.profile, false, Vec::new()))?;
         let verifier = asker.auth.new_verifier(&new.password, asker.party).await?;
         let act = self.act(permit.actor(), asker.request);
@@ -104,7 +104,7 @@ impl Registry {
         make.await
     }
 
-    /// Changes what is known of a person.
+    /// Changes a user's profile.
     pub async fn describe_person(
         &self,
         permit: &PersonPermit,
@@ -116,7 +116,7 @@ impl Registry {
         self.directory.change(&act, |draft| draft.describe_user(permit.user(), profile)).await
     }
 
-    /// Sets whether a person's pulls do not count as a use of the image. Only an administrator changes that.
+    /// Sets whether a user's pulls are ignored as uses of the image. Only an administrator may change that.
     pub async fn set_ignore_pulls(
         &self,
         permit: &PersonPermit,
@@ -135,7 +135,7 @@ impl Registry {
         change.await
     }
 
-    /// Deletes another person's account.
+    /// Deletes another user's account.
     pub async fn delete_person(&self, permit: &PersonPermit, request: &Arc<str>) -> Result<(), DirectoryError> {
         if permit.is_own() {
             return Err(DirectoryError::Refused("you can't delete your own account: ask another administrator".into()));
@@ -144,7 +144,7 @@ impl Registry {
         self.directory.change(&act, |draft| draft.delete_user(permit.user())).await
     }
 
-    /// Makes a person an administrator of the system, or no more.
+    /// Grants or revokes a user's system administrator role.
     pub async fn set_administrator(
         &self,
         permit: &AdminPermit,
@@ -156,7 +156,7 @@ impl Registry {
         self.directory.change(&act, |draft| draft.set_administrator(user, administrator)).await
     }
 
-    /// Says at which sites a person logs in.
+    /// Sets the sites at which a user logs in.
     pub async fn set_login_at(
         &self,
         permit: &AdminPermit,
@@ -168,7 +168,7 @@ impl Registry {
         self.directory.change(&act, |draft| draft.set_login_at(user, sites)).await
     }
 
-    /// Shuts another person out, or lets them in again.
+    /// Disables or re-enables another user.
     pub async fn set_disabled(
         &self,
         permit: &PersonPermit,
@@ -184,7 +184,7 @@ impl Registry {
         self.directory.change(&act, |draft| draft.set_disabled(permit.user(), disabled)).await
     }
 
-    /// Sets a password, which ends every log-in of before. Who sets their own shows the one of before.
+    /// Sets a password, which ends all earlier log-ins. Users who set their own must present the old one.
     pub async fn set_password(
         &self,
         permit: &PersonPermit,
@@ -193,7 +193,7 @@ impl Registry {
     ) -> Result<(), PeopleError> {
         let (user, NewPassword { old, new }) = (permit.user(), password);
         check_rules(new)?;
-        // Before any comparison, which would tell the password at the source.
+        // Check this before any comparison, which would reveal the password at the source.
         self.directory.read(|book| book.check_is_local(user, "the password"))?;
         let generation =
             |book: &crate::directory::DirectorySnapshot| book.user_by_id(user).map(|user| user.is.generation);
@@ -210,7 +210,7 @@ impl Registry {
         let verifier = asker.auth.new_verifier(new, asker.party).await?;
         let act = self.act(permit.actor(), asker.request);
         let set = self.directory.change(&act, |draft| {
-            // The old password was shown for the account as it was then.
+            // The old password was verified against the account's earlier state.
             if permit.is_own() && generation(draft.book).is_some_and(|now| now != before) {
                 return Err(PeopleError::WrongPassword);
             }
@@ -219,7 +219,7 @@ impl Registry {
         set.await
     }
 
-    /// Makes a group; gives back its id.
+    /// Creates a group. Returns its id.
     pub async fn create_group(
         &self,
         permit: &SystemPermit,
@@ -231,7 +231,7 @@ impl Registry {
         self.directory.change(&act, |draft| draft.create_group(name, origin, dn)).await
     }
 
-    /// Gives a group another name.
+    /// Renames a group.
     pub async fn rename_group(
         &self,
         permit: &SystemPermit,
@@ -254,11 +254,11 @@ impl Registry {
         self.directory.change(&act, |draft| draft.delete_group(group)).await
     }
 
-    /// Says by name who belongs to a group. Who joins it gets its roles: that takes what it takes to give them.
+    /// Sets a group's members by name. New members get its roles, so the caller needs the right to assign those.
     ///
     /// # Errors
-    /// [`DirectoryError`]; [`DirectoryError::Invalid`] names who has no account; [`DirectoryError::Refused`] for one who
-    /// could not give someone new the roles of the group.
+    /// [`DirectoryError`]; [`DirectoryError::Invalid`] lists the names without an account; [`DirectoryError::Refused`]
+    /// if the caller could not assign the group's roles to a new member.
     pub async fn set_group_members(
         &self,
         permit: &SystemPermit,

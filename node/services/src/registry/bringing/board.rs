@@ -1,4 +1,5 @@
-//! What each policy wants at this site, what is missing, and which image is fetched next. No I/O.
+//! The replication work queue: the images that each policy wants at this site, the missing ones, and the next to fetch.
+//! No I/O.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +18,7 @@ use super::meter::PolicyMeter;
 /// Images that are fetched at once for the policies of one priority, whatever their size. Each policy may have one in any case.
 const AT_ONCE: usize = 3;
 
-/// Further images are begun until the bytes of so many seconds are in flight, within these bounds.
+/// More images are started until this many seconds' worth of bytes are in flight, within these bounds.
 const SECONDS_IN_FLIGHT: u64 = 2;
 const MIN_IN_FLIGHT: u64 = 4 << 20;
 const MAX_IN_FLIGHT: u64 = 16 << 20;
@@ -29,7 +30,7 @@ const MAX_RUNNING: usize = 48;
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(120);
 
-/// Between two looks at a full disk.
+/// The interval between checks of a full disk.
 const DISK_PAUSE: Duration = Duration::from_secs(10);
 
 /// The attempts to fetch one image.
@@ -38,17 +39,17 @@ pub(super) struct Attempts {
     pub(super) is_running: bool,
     failures: u32,
     pub(super) next: Duration,
-    /// What the last one ran into.
+    /// The obstacle that the last attempt hit.
     pub(super) obstacle: Option<State>,
     pub(super) error: Option<(Timestamp, String)>,
 }
 
-/// An image that is wanted and not whole.
+/// A wanted image that is incomplete.
 #[derive(Clone, Debug)]
 pub(super) struct Missing {
     pub(super) tag: Option<String>,
     pub(super) pushed: Timestamp,
-    /// Without the parts that another image of the repository counts.
+    /// The missing bytes, excluding parts counted for another image of the repository.
     pub(super) bytes: u64,
     pub(super) since: Timestamp,
     /// The other site of this region that fetches it first.
@@ -56,17 +57,17 @@ pub(super) struct Missing {
     pub(super) attempts: Attempts,
 }
 
-/// What one policy wants of one repository.
+/// The images that one policy wants from one repository.
 #[derive(Clone, Debug)]
 pub(super) struct Share {
     pub(super) scope: ScopeId,
     /// Equal at two sites that know the same images and policies of the repository.
     pub(super) fingerprint: u64,
-    /// The number of the comparison that made it.
+    /// The serial of the comparison that produced it.
     pub(super) serial: u64,
     pub(super) held: BTreeSet<Digest>,
     pub(super) missing: BTreeMap<Digest, Missing>,
-    /// Why the repository could not be compared.
+    /// The error if the repository could not be compared.
     pub(super) error: Option<String>,
 }
 
@@ -76,21 +77,21 @@ pub(super) struct PolicyWork {
     pub(super) project: Option<ProjectName>,
     pub(super) meter: Arc<PolicyMeter>,
     pub(super) shares: BTreeMap<RepositoryName, Share>,
-    /// Why nothing may move, and until when.
+    /// The reason that transfers are blocked, and the time the block ends.
     pub(super) barrier: Option<(State, Option<Timestamp>)>,
     /// Images that were pushed later wait for the schedule.
     due_up_to: Timestamp,
     pub(super) stopped_until: Timestamp,
     pub(super) running: usize,
-    /// The missing bytes of the running images when they were taken.
+    /// The missing bytes of the running images when they were claimed.
     running_bytes: u64,
     pub(super) jobs: usize,
-    /// When a job was last ordered that has not begun.
+    /// The time of the last request for a job that has not started yet.
     pub(super) ordered: Option<Duration>,
     last_attempt_failed: bool,
 }
 
-/// An image that a job has taken.
+/// An image that a job has claimed.
 #[derive(Clone, Debug)]
 pub(super) struct Claim {
     pub(super) repository: RepositoryName,
@@ -105,24 +106,24 @@ pub(super) struct Claim {
 }
 
 impl Claim {
-    /// An image that a client pulled, and that need not be on the board.
+    /// Creates a claim for an image that a client pulled, which need not be in the queue.
     pub(super) fn of_pull(repository: RepositoryName, digest: Digest, platforms: BTreeSet<String>) -> Self {
         let pulled_for = Some(platforms);
         Self { repository, digest, tag: None, leader: None, bytes: 0, is_retry: false, pulled_for, serial: 0 }
     }
 }
 
-/// How an attempt ended.
+/// The result of an attempt.
 #[derive(Clone, Debug)]
 pub(super) enum Outcome {
     Whole,
-    /// The policy may not move bytes now.
+    /// The policy may not transfer bytes now.
     Paused,
     DiskFull,
     Failed(State, String),
 }
 
-/// See the module.
+/// The work queue of all policies at this site.
 #[derive(Debug, Default)]
 pub(super) struct Board {
     pub(super) policies: BTreeMap<PolicyKey, PolicyWork>,
@@ -157,7 +158,7 @@ impl PolicyWork {
         self.meter.policy()
     }
 
-    /// Works out what the time means for the policy.
+    /// Updates the policy's time-dependent state.
     pub(super) fn refresh(&mut self, now: Timestamp) {
         let stopped = (now < self.stopped_until).then_some((State::Stopped, Some(self.stopped_until)));
         let before = std::mem::replace(&mut self.barrier, self.meter.barrier(now).or(stopped));
@@ -168,7 +169,7 @@ impl PolicyWork {
         self.due_up_to = if is_scheduled { self.meter.last_start(now) } else { Timestamp(u64::MAX) };
     }
 
-    /// Ends the pauses after failures.
+    /// Cancels the backoff after failures.
     pub(super) fn retry_now(&mut self) {
         self.attempts().for_each(|attempts| attempts.next = Duration::ZERO);
     }
@@ -188,7 +189,8 @@ impl PolicyWork {
         all.filter(|(_, _, image)| self.is_due(image))
     }
 
-    /// Whether policies of a lower priority leave the link to it. One that has a rate leaves room itself.
+    /// Whether policies of a lower priority must yield the link to it. A rate-limited policy leaves bandwidth free
+    /// anyway.
     fn needs_the_link(&self, from: u64) -> bool {
         let is_untried = |(_, _, image): (_, _, &Missing)| image.attempts.obstacle.is_none();
         self.barrier.is_none()
@@ -199,7 +201,7 @@ impl PolicyWork {
 }
 
 impl Board {
-    /// Takes in a comparison. What is known of earlier attempts stays.
+    /// Applies a comparison's result, preserving the history of attempts.
     pub(super) fn replace(&mut self, repository: &RepositoryName, mut shares: BTreeMap<PolicyKey, Share>) {
         self.serial += 1;
         for (key, work) in &mut self.policies {
@@ -250,8 +252,8 @@ impl Board {
         (work.running == 0 || has_share) && running(&|it| it.priority >= policy.priority).0 < MAX_RUNNING
     }
 
-    /// Takes the next image: the newest of those that have met no obstacle, or else the one that has waited longest for
-    /// its next attempt. Images that failed before are taken only with `may_retry`.
+    /// Claims the next image: the newest without an obstacle, or else the one that has waited longest for a retry.
+    /// Images that failed before are claimed only with `may_retry`.
     pub(super) fn claim(&mut self, key: &PolicyKey, may_retry: bool, now: Duration) -> Option<Claim> {
         let work = self.policies.get(key).filter(|work| work.barrier.is_none() && self.has_place(work))?;
         let is_ready = |it: &Attempts| !it.is_running && it.next <= now && (may_retry || it.failures == 0);
@@ -269,7 +271,7 @@ impl Board {
         Some(Claim { repository, digest, tag, leader, bytes: *bytes, is_retry, pulled_for: None, serial })
     }
 
-    /// Notes how an attempt ended.
+    /// Records the result of an attempt.
     pub(super) fn settle(&mut self, key: &PolicyKey, claim: &Claim, outcome: Outcome, now: Duration, at: Timestamp) {
         let Some(work) = self.policies.get_mut(key) else { return };
         (work.running, work.running_bytes) =
@@ -307,7 +309,7 @@ mod tests {
     const LOW: PolicyKey = (None, 1);
     const HIGH: PolicyKey = (None, 2);
 
-    /// Two policies, of which the key is the priority. Each lacks images that were pushed at these times.
+    /// Builds two policies whose keys are their priorities. Each lacks images pushed at these times.
     fn board(pushed: &[u8]) -> Board {
         let (mut board, mut shares) = (Board::default(), BTreeMap::new());
         for (key, priority) in [(LOW, 1), (HIGH, 2)] {

@@ -1,4 +1,4 @@
-//! Which repositories, and which of their manifests, new records are about. State: how far the records were read.
+//! Tracks the repositories and manifests that new records affect. State: the read cursor in the records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,10 +12,10 @@ use crate::registry::Registry;
 /// Records read at once.
 const PAGE: usize = 256;
 
-/// Most changed manifests of a repository that are followed one by one, and most records that wait for their value.
+/// The most changed manifests tracked individually per repository, and the most records waiting for their value.
 const MAX_TRACKED: usize = 1024;
 
-/// The images of a repository that count as held and are looked at again.
+/// The images of a repository that count as present but must be checked again.
 #[derive(Clone, Debug)]
 pub(super) enum Recheck {
     /// Those that these manifests are part of.
@@ -47,7 +47,7 @@ impl Recheck {
     }
 }
 
-/// What has changed and is not compared yet.
+/// Changes that have not been compared yet.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     /// The last record that was read, in the order of arrival.
@@ -55,7 +55,7 @@ pub(super) struct Changes {
     pub(super) repositories: BTreeMap<RepositoryName, Recheck>,
     /// Whether any repository may have changed.
     pub(super) everywhere: bool,
-    /// Records whose value has not arrived. The store does not tell of them again.
+    /// Records whose value has not arrived. The store does not report them again.
     pub(super) late: Vec<RecordId>,
 }
 

@@ -1,4 +1,4 @@
-//! Compares what the policies want of one repository with what this site holds.
+//! Compares the images that policies want from one repository with those present at this site.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ pub(super) fn fingerprint(value: &serde_json::Value) -> u64 {
     blake3::hash(value.to_string().as_bytes()).as_bytes().first_chunk().map_or(0, |word| u64::from_le_bytes(*word))
 }
 
-/// The rules that are about one repository, and their shares as they are filled.
+/// The rules that cover one repository, with their shares under construction.
 type Shares<'a> = Vec<(PolicyKey, &'a PlacementRule, Share)>;
 
 /// For each image, the site of this region that fetches it first under a rule. The order of the sites depends on the
@@ -42,7 +42,7 @@ fn leaders(
 }
 
 impl Registry {
-    /// Compares a repository and puts the result on the board. An error of it shows in the status of its policies.
+    /// Compares a repository and puts the result in the work queue. Errors appear in the status of its policies.
     pub(super) async fn compare(&self, view: &PlacementView, name: &RepositoryName, recheck: Recheck) {
         let mut shares = Shares::new();
         if let Some(project) = self.directory.read(|book| book.project(&name.project()).cloned()) {
@@ -140,7 +140,7 @@ impl Registry {
         (!parts.is_whole()).then(|| self.bytes_to_go(uncounted.map(|part| (part.digest, part.size))))
     }
 
-    /// The sum of the sizes, less what paused downloads have brought.
+    /// Sums the sizes, minus the bytes that paused downloads have already fetched.
     pub(super) fn bytes_to_go(&self, parts: impl Iterator<Item = (Digest, u64)>) -> u64 {
         let partial = locked(&self.bringing.partial);
         parts

@@ -1,5 +1,5 @@
-//! The task that keeps the board current and starts jobs. State: the inputs of the last comparison, and what is left to
-//! compare. On a node without policies it reads nothing from the store.
+//! The task that keeps the work queue current and starts jobs. State: the inputs of the last comparison, and the
+//! repositories left to compare. On a node without policies it reads nothing from the store.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,34 +21,34 @@ use crate::registry::jobs::ScrubJob;
 use crate::registry::placement::PlacementView;
 use crate::registry::{InternalFault, Registry};
 
-/// The least and the longest time between two rounds.
+/// The shortest and the longest time between two rounds.
 const PAUSE: Duration = Duration::from_millis(100);
 const TICK: Duration = Duration::from_secs(1);
 
-/// How long a round works on a pass before it looks for new records again.
+/// The time a round spends on a pass before it checks for new records again.
 const SLICE: Duration = Duration::from_millis(300);
 
-/// Between two passes that check every part of every wanted image.
+/// The interval between passes that check every part of every wanted image.
 const FULL_PASS: Duration = Duration::from_secs(300);
 
-/// Between two looks at the missing images, which a pull or an import may have brought.
+/// The interval between checks of the missing images, which a pull or an import may have fetched.
 const MISSING_PASS: Duration = Duration::from_secs(5);
 
-/// A pass that nothing calls for rests this many times as long as the last one took.
+/// A periodic pass waits this many times as long as the last one took.
 const REST: u32 = 10;
 
-/// The least time between two attempts that a new link causes, and between two orders of one job.
+/// The minimum time between two retries triggered by a new link, and between two requests for one job.
 const AGAIN: Duration = Duration::from_secs(2);
 
 /// A walk over repositories, in slices.
 #[derive(Debug, Default)]
 struct Pass {
     queue: VecDeque<RepositoryName>,
-    /// Where the list of all repositories goes on; `None` at its end.
+    /// The position in the list of all repositories; `None` at its end.
     cursor: Option<Option<RepositoryName>>,
     /// For a pass over all repositories: the serial of its first comparison.
     first_serial: Option<u64>,
-    /// Whether images that count as held are checked too.
+    /// Whether images that count as present are checked too.
     is_thorough: bool,
     began: Duration,
 }
@@ -59,16 +59,16 @@ struct Follower {
     changes: Changes,
     pass: Option<Pass>,
     next_full_pass: Duration,
-    /// When the missing images were last looked at, and how long that took.
+    /// The time of the last check of the missing images, and its duration.
     missing_pass: (Duration, Duration),
     last_scrub: Option<Timestamp>,
-    /// The sites that were there, each with whether it had a link, and when they were looked at.
+    /// The reachable sites, each with whether it had a link, and the time of that check.
     reachable: (BTreeSet<(NodeKey, bool)>, Duration),
     published: Published,
 }
 
 impl Registry {
-    /// Keeps wanted and held equal, for as long as the node runs.
+    /// Keeps the present images in sync with the wanted ones, for as long as the node runs.
     pub async fn follow_placement(&self) {
         let (mut commits, mut follower) = (self.store.meta().commits(), Follower::default());
         let mut directory = self.directory.changes();
@@ -101,7 +101,7 @@ impl Registry {
         }
     }
 
-    /// Returns whether the board shows all that was committed before the round.
+    /// Returns whether the work queue reflects everything committed before the round.
     async fn round(&self, follower: &mut Follower, is_asked: bool) -> Result<bool, InternalFault> {
         if is_asked {
             self.directory.refresh().await?;
@@ -161,7 +161,7 @@ impl Registry {
         Ok(view)
     }
 
-    /// Puts the policies of the view on the board. Returns whether one of them is new or changed.
+    /// Loads the view's policies into the work queue. Returns whether any is new or changed.
     async fn take_policies(&self, view: &PlacementView) -> Result<bool, InternalFault> {
         let (mut alive, mut has_edits) = (BTreeSet::new(), false);
         for (scope, rule) in view.rules().all() {
@@ -251,7 +251,7 @@ impl Registry {
         }
     }
 
-    /// Ends the pauses after failures when a site comes back.
+    /// Cancels the backoff after failures when a site comes back.
     async fn notice_links(&self, follower: &mut Follower) {
         let now = self.clock.monotonic();
         let Some(member) = self.mesh.member().filter(|_| now >= follower.reachable.1 + AGAIN) else { return };

@@ -1,4 +1,4 @@
-//! Fetches the missing parts of one image, at the pace of its policy. State: [`ImagePace`], for one attempt.
+//! Fetches the missing parts of one image, within its policy's rate limit. State: [`ImagePace`], for one attempt.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -22,17 +22,17 @@ use crate::fetch::{DownloadPace, FetchError, SourceError, SourceFuture};
 use crate::registry::Registry;
 use crate::registry::placement::ImagePart;
 
-/// How often the parts of an image are listed in one attempt. Each level of nested indexes takes a round.
+/// The most times an image's parts are listed in one attempt. Each level of nested indexes takes a round.
 const ROUNDS: usize = 16;
 
 /// The longest sleep of a download that waits: the policy may change meanwhile.
 const NAP: Duration = Duration::from_millis(200);
 
-/// Large parts of an image that are fetched at once, and the same with the small ones.
+/// The number of an image's large parts fetched at once, and the number including small ones.
 const LARGE_AT_ONCE: usize = 3;
 const AT_ONCE: usize = 8;
 
-/// The pace of the downloads of one image.
+/// The rate limiter for the downloads of one image.
 #[derive(Debug)]
 pub(super) struct ImagePace {
     registry: Registry,
@@ -42,10 +42,11 @@ pub(super) struct ImagePace {
     /// The bytes that arrived.
     pub(super) bytes: AtomicU64,
     halt: watch::Sender<Option<&'static str>>,
-    /// Why it refused a range.
+    /// The reason it refused a range.
     refusal: OnceLock<Outcome>,
     leader: OnceLock<NodeKey>,
-    /// Whether an image is brought at this pace. Only then is the progress of its blobs noted, and removed at their end.
+    /// Whether it limits the fetch of an image. Only then is each blob's progress recorded, and removed when the blob
+    /// ends.
     is_for_image: AtomicBool,
 }
 
@@ -55,7 +56,7 @@ impl ImagePace {
         Arc::new(Self { registry, meter, rests, bytes, halt, refusal, leader, is_for_image })
     }
 
-    /// Ends the downloads now. What has arrived stays.
+    /// Stops the downloads now. Received bytes are kept.
     pub(super) fn halt(&self, why: &'static str) {
         self.refusal.get_or_init(|| Outcome::Paused);
         self.halt.send_replace(Some(why));
@@ -137,7 +138,7 @@ fn failed(error: &FetchError) -> Outcome {
 }
 
 impl Registry {
-    /// One attempt to make an image whole. A part that can't be had does not keep the image's other parts away.
+    /// Makes one attempt to complete an image. An unavailable part does not block the other parts.
     pub(super) async fn bring_image(&self, claim: &Claim, pace: &Arc<ImagePace>) -> Outcome {
         let (policy, mut error) = (pace.meter.policy(), None);
         for round in 0..ROUNDS {
@@ -165,7 +166,7 @@ impl Registry {
             let is_last = error.is_some() || manifests.is_empty();
             let parts = if is_last { blobs } else { manifests };
             let small = parts.iter().filter(|part| part.size <= SMALL_BLOB).count();
-            // One download is enough to fill a rate.
+            // One download is enough to saturate a rate limit.
             let (at_once, parts) =
                 (if policy.rate == 0 { AT_ONCE.min(LARGE_AT_ONCE + small) } else { 1 }, Mutex::new(parts));
             let errors = join_all((0..at_once).map(|_| self.fetch_parts(claim, &parts, pace))).await;
@@ -204,7 +205,8 @@ impl Registry {
         }
     }
 
-    /// The site that brings an image into this region, if it was pushed in another one and that site is not lost.
+    /// Returns the site that fetches an image into this region, if it was pushed in another region and that site is not
+    /// lost.
     async fn region_leader(&self, claim: &Claim) -> Option<NodeKey> {
         let (leader, roster) = (claim.leader?, self.mesh.records().present());
         let region = |site: &NodeKey| roster.place(site).map(|place| place.region);

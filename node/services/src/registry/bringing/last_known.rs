@@ -1,7 +1,7 @@
-//! The last report of each site on each policy, and what follows from it for a site that does not answer.
+//! The last report of each site on each policy, and the status derived from it for a site that does not respond.
 //!
-//! State: one local value for each site. Only a report that was current is kept, so it covers all images that were pushed
-//! before it. It names few of them; the others are told apart by the time of their push.
+//! State: one local value per site. Only an up-to-date report is stored, so it covers all images pushed before it. It
+//! names few of them; the others are classified by their push time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,16 +23,16 @@ use crate::registry::{Registry, ShelfError};
 /// A report with the same figures replaces the stored one after this time.
 const RENEW: Duration = Duration::from_secs(60);
 
-/// An authority asks a site that waits, or fails, again after this time.
+/// The interval at which an authority polls a waiting or failing site.
 const ASK_AGAIN: Duration = Duration::from_secs(600);
 
-/// The longest walk over the images. After it, the figures are shown as they were reported.
+/// The time limit for a walk over the images. After it, the figures are shown as they were reported.
 const WALK: Duration = Duration::from_secs(3);
 
 /// One site's report on one policy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct LastReport {
-    /// When the policy was created and last edited.
+    /// The times the policy was created and last edited.
     created: Timestamp,
     updated: Timestamp,
     at: Timestamp,
@@ -72,7 +72,7 @@ impl LastReports {
         }
     }
 
-    /// Whether asking the site again would probably bring nothing new.
+    /// Whether polling the site again would probably return nothing new.
     pub(super) fn is_up_to_date(&self, site: &NodeKey, key: &PolicyKey, basis: Option<&u64>, now: Timestamp) -> bool {
         self.get(site, key).filter(|last| Some(&last.basis) == basis).is_some_and(|last| {
             let is_final = matches!(last.figures.state, State::Complete | State::Disabled);
@@ -81,7 +81,7 @@ impl LastReports {
         })
     }
 
-    /// The state of an image that a rule wants at a site, if the site's last report on that rule tells.
+    /// Returns the state of an image that a rule wants at a site, if the site's last report on that rule determines it.
     pub(in crate::registry) fn copy(
         &self,
         site: &NodeKey,
@@ -95,14 +95,14 @@ impl LastReports {
             .filter(|last| last.updated == policy.updated)?;
         let names_all_missing =
             last.figures.held.saturating_add(last.figures.lagging.len() as u64) == last.figures.wanted;
-        // Such rules come to want old images without an edit.
+        // Such rules can start to select old images without an edit.
         let is_shifting = policy.min_copies > 0 || !policy.labels.is_empty() || rule.depends_on_pulls();
         let held = !last.lacks(name, image);
         (!held || names_all_missing && !is_shifting).then_some(LastKnownCopy { held, as_of: last.at })
     }
 }
 
-/// The images that one policy wants at one silent site now.
+/// The images that one policy currently wants at one unresponsive site.
 #[derive(Debug, Default)]
 struct Tally {
     wanted: u64,
@@ -112,7 +112,7 @@ struct Tally {
     lagging: Vec<LaggingImage>,
 }
 
-/// Silent sites, each with the time at which it was lost, if that is known.
+/// Unresponsive sites, each with the time it was lost, if known.
 type SilentSites = BTreeMap<NodeKey, Option<Timestamp>>;
 
 /// The scope of a rule of the view that covers a project; `None` for a rule of the whole mesh.
@@ -152,7 +152,7 @@ impl Registry {
         }
     }
 
-    /// The figures of silent sites: what they last reported, and what was pushed for them since.
+    /// Returns the figures of unresponsive sites: their last reports, plus the images pushed for them since.
     pub(super) async fn last_known_figures(
         &self,
         view: &PlacementView,

@@ -20,35 +20,35 @@ use super::{PolicyKey, Windows, locked};
 /// Ranges begin at multiples of this.
 const GROUP: u64 = protocol::tree::GROUP as u64;
 
-/// The longest range. Policies of a higher priority and pulls get the link between two ranges.
+/// The longest range. Higher-priority policies and pulls get the link between two ranges.
 const MAX_RANGE: u64 = 4 << 20;
 
-/// The part of a budget that one range may take, and by which the stored number runs ahead.
+/// One range takes at most a budget divided by this, and the stored count runs ahead by as much.
 const STEPS: u64 = 200;
 
-/// Most bytes between two writes of the number.
+/// The most bytes between two writes of the count.
 const MAX_STEP: u64 = 64 << 20;
 
-/// Time that a rate makes up for after a delay.
+/// The longest delay that the rate limiter makes up for.
 const SLACK: Duration = Duration::from_millis(250);
 
-/// Bytes count as moving for this long after the last arrived.
+/// A transfer counts as active for this long after the last bytes arrived.
 const MOVING: Duration = Duration::from_secs(2);
 
 /// The speed is measured over one to two such periods.
 const SPEED_PERIOD: Duration = Duration::from_secs(15);
 
-/// Fewer bytes than this measure no speed: a manifest arrives long before the first range of a layer.
+/// The minimum bytes for a speed measurement: a manifest arrives long before the first range of a layer.
 const SPEED_SAMPLE: u64 = 64 << 10;
 
-/// What is stored.
+/// The meter's persistent state.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Ledger {
-    /// When the policy was created: its id may be used again.
+    /// The policy's creation time, because its id may be reused.
     created: Timestamp,
     month: i32,
     bytes: u64,
-    /// The last start by hand: the version of the policy, and the time.
+    /// The last manual start: the policy's version, and the time.
     started: Option<(Timestamp, Timestamp)>,
 }
 
@@ -58,31 +58,31 @@ struct Readings {
     /// `None` if they can't be read.
     windows: Option<Windows>,
     ledger: Ledger,
-    /// The bytes that the store has.
+    /// The byte count in the store.
     stored: u64,
     /// The size of the last range that did not fit into the budget.
     refused: u64,
-    /// When the last range was allowed, and its size.
+    /// The time the last range was allowed, and its size.
     last_range: (Duration, u64),
-    /// When bytes last arrived, and how many have since the node started.
+    /// The time bytes last arrived, and the total since the node started.
     arrived: Option<(Duration, u64)>,
-    /// Two earlier values of that.
+    /// Two earlier values of `arrived`.
     samples: [(Duration, u64); 2],
 }
 
-/// The answer to a request for bytes.
+/// The meter's decision on a request for bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Allowance {
-    /// So many are charged and may be requested.
+    /// This many bytes are charged and may be requested.
     Bytes(u64),
-    /// Ask again after this time.
+    /// Retry after this time.
     Wait(Duration),
-    /// Ask again after [`PolicyMeter::save`] with so many bytes ahead.
+    /// Retry after calling [`PolicyMeter::save`] with this many bytes ahead.
     Save(u64),
     BudgetUsed,
 }
 
-/// See the module.
+/// The rate limiter and monthly budget of one policy.
 #[derive(Debug)]
 pub(super) struct PolicyMeter {
     name: String,
@@ -133,7 +133,7 @@ impl PolicyMeter {
         Self { name: stored_name(key), readings: Mutex::new(readings), saving: Default::default(), clock }
     }
 
-    /// The meter of a policy, with what the store has of it.
+    /// Opens a policy's meter with its stored state.
     pub(super) async fn open(
         store: &Store,
         key: PolicyKey,
@@ -148,7 +148,7 @@ impl PolicyMeter {
         Arc::clone(&locked(&self.readings).policy)
     }
 
-    /// Takes in the present version of the policy. Returns whether it is another.
+    /// Sets the current version of the policy. Returns whether it changed.
     pub(super) fn set_policy(&self, policy: &PlacementPolicy) -> bool {
         let mut readings = locked(&self.readings);
         let is_other = *readings.policy != *policy;
@@ -161,7 +161,7 @@ impl PolicyMeter {
         is_other
     }
 
-    /// Why no bytes may move now, and until when.
+    /// Returns the reason that transfers are blocked now, and the time the block ends.
     pub(super) fn barrier(&self, now: Timestamp) -> Option<(State, Option<Timestamp>)> {
         let mut readings = locked(&self.readings);
         readings.turn_month(now);
@@ -178,7 +178,7 @@ impl PolicyMeter {
         }
     }
 
-    /// The last start of this version of the policy, by its schedule or by hand; zero if there was none.
+    /// Returns the last scheduled or manual start of this version of the policy; zero if there was none.
     pub(super) fn last_start(&self, now: Timestamp) -> Timestamp {
         let Readings { policy, windows, ledger, .. } = &*locked(&self.readings);
         let scheduled = windows.as_ref().and_then(|windows| windows.last_start(now)).filter(|at| *at >= policy.updated);
@@ -190,13 +190,13 @@ impl PolicyMeter {
         locked(&self.readings).windows.as_ref()?.next_start(now)
     }
 
-    /// Notes a start by hand. It lasts over a restart once it is saved.
+    /// Records a manual start. Once saved, it survives a restart.
     pub(super) fn start(&self, at: Timestamp) {
         let mut readings = locked(&self.readings);
         readings.ledger.started = Some((readings.policy.updated, at));
     }
 
-    /// Asks for the next range of content that has `left` bytes to go.
+    /// Requests the next range of content that has `left` bytes to go.
     pub(super) fn allow(&self, left: u64) -> Allowance {
         let (mut readings, now) = (locked(&self.readings), self.clock.monotonic());
         readings.turn_month(self.clock.now());
@@ -224,20 +224,20 @@ impl PolicyMeter {
         Allowance::Bytes(size)
     }
 
-    /// Takes back bytes that were allowed and not sent.
+    /// Refunds bytes that were allowed but not sent.
     pub(super) fn give_back(&self, bytes: u64) {
         let mut readings = locked(&self.readings);
         readings.ledger.bytes = readings.ledger.bytes.saturating_sub(bytes);
         readings.last_range.1 = readings.last_range.1.saturating_sub(bytes);
     }
 
-    /// Whether the store has another number than the true one.
+    /// Whether the stored count differs from the true one.
     pub(super) fn is_unsaved(&self) -> bool {
         let readings = locked(&self.readings);
         readings.stored != readings.ledger.bytes
     }
 
-    /// Stores the month's bytes, and so many more.
+    /// Stores the month's bytes plus `ahead`.
     pub(super) async fn save(&self, store: &Store, ahead: u64) -> Result<(), MetaError> {
         let _turn = self.saving.lock().await;
         let ledger = {
@@ -275,7 +275,7 @@ impl PolicyMeter {
         locked(&self.readings).arrived.is_some_and(|(last, _)| self.clock.monotonic() < last + MOVING)
     }
 
-    /// Bytes per second, lately; `None` while that is not known.
+    /// The recent speed in bytes per second; `None` while unknown.
     pub(super) fn speed(&self) -> Option<u64> {
         let (readings, now) = (locked(&self.readings), self.clock.monotonic());
         let rate = Some(readings.policy.rate).filter(|rate| *rate > 0);
@@ -293,7 +293,7 @@ mod tests {
 
     use super::*;
 
-    /// Takes all that the meter allows within a time. Returns the bytes, and the number that a crash would have left.
+    /// Takes all that the meter allows within a time. Returns the bytes, and the count that a crash would have left.
     fn drain(meter: &PolicyMeter, clock: &Stepped, time: Duration) -> (u64, u64) {
         let (until, mut taken) = (clock.monotonic() + time, 0);
         while clock.monotonic() < until {

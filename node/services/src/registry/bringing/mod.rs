@@ -1,11 +1,11 @@
-//! Brings the images that replication policies want at this site, and reports how far every site is.
+//! Fetches the images that replication policies want at this site, and reports the progress of every site.
 //!
-//! One task follows records, policies and the roster (`follow`), and compares wanted with held for each repository that
-//! changed (`compare`). The result is on the `board`. While a policy has work, a job (`run`) takes images from the board and
-//! fetches them (`image`), within the policy's `windows` and its rate and budget (`meter`). `status` reports on this site,
-//! and `sites` asks the others, whose answers `last_known` keeps.
+//! One task watches records, policies and the roster (`follow`), and compares wanted with present images for each
+//! changed repository (`compare`). The result goes into the work queue (`board`). While a policy has work, a job
+//! (`run`) claims images from the queue and fetches them (`image`), within the policy's `windows` and its rate and
+//! budget (`meter`). `status` reports on this site, `sites` polls the others, and `last_known` stores their responses.
 //!
-//! Only those answers, the month's bytes and the `starts` by hand are stored. All else is worked out again after a
+//! Only those responses, the month's bytes and the manual `starts` are stored. Everything else is recomputed after a
 //! restart.
 
 mod board;
@@ -39,25 +39,25 @@ pub use sites::StatusQuery;
 pub use starts::PreheatStart;
 pub use windows::Windows;
 
-/// The schedule of a policy that starts only by hand.
+/// The schedule of a policy that only starts manually.
 pub const MANUAL: &str = "manual";
 
 /// The scope of a policy (`None`: the whole mesh) and its id.
 type PolicyKey = (Option<ScopeId>, u32);
 
-/// How long a caller waits for the comparison to take in the latest changes.
+/// The time a caller waits for the comparison to cover the latest changes.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
 /// The state of this module in one registry.
 #[derive(Debug, Default)]
 pub(super) struct BringingState {
     board: Mutex<board::Board>,
-    /// How many bytes of unfinished blobs are here.
+    /// The bytes received so far of each unfinished blob.
     partial: Mutex<BTreeMap<Digest, u64>>,
     /// Repositories that were pulled since the last comparison.
     pulled: Mutex<BTreeSet<RepositoryName>>,
     wake: Notify,
-    /// Requests to catch up: how many were made, and how many are done.
+    /// The numbers of catch-up requests made and completed.
     asked: AtomicU64,
     answered: watch::Sender<u64>,
     /// Held while a start is stored.
@@ -73,7 +73,7 @@ impl Registry {
         locked(&self.bringing.board)
     }
 
-    /// Waits until the board shows all that was committed before this call; `false` if that takes too long.
+    /// Waits until the work queue reflects everything committed before this call. Returns `false` on timeout.
     async fn catch_up(&self) -> bool {
         let ticket = self.bringing.asked.fetch_add(1, Ordering::AcqRel) + 1;
         let mut answered = self.bringing.answered.subscribe();
@@ -84,7 +84,7 @@ impl Registry {
         }
     }
 
-    /// Has the repositories compared again whose pulls were just stored.
+    /// Schedules a new comparison of the repositories whose pulls were just stored.
     pub(super) fn notice_pulls(&self, repositories: BTreeSet<RepositoryName>) {
         if !repositories.is_empty() && self.placement_rules().all().any(|(_, rule)| rule.depends_on_pulls()) {
             locked(&self.bringing.pulled).extend(repositories);

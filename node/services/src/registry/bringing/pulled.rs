@@ -17,14 +17,14 @@ use super::meter::PolicyMeter;
 use crate::fetch::DownloadPace;
 use crate::registry::Registry;
 
-/// Between two checks that the window is still open.
+/// The interval between checks that the window is still open.
 const TICK: Duration = Duration::from_millis(250);
 
 /// The key of the meter that applies where no policy does. Policies have ids from 1.
 const NO_POLICY: PolicyKey = (None, 0);
 
 impl Registry {
-    /// Makes one attempt, and returns the obstacle if the image is not whole afterwards.
+    /// Makes one attempt, and returns the obstacle if the image is still incomplete.
     pub(in crate::registry) async fn bring_pulled_image(
         &self,
         name: &RepositoryName,
@@ -41,7 +41,7 @@ impl Registry {
                 outcome = &mut attempt => break outcome,
                 () = self.clock.sleep(TICK) => {}
             }
-            // Ranges that the budget has paid for are not cut off.
+            // Ranges already charged to the budget are not interrupted.
             if let Some(barrier) = barrier().filter(|barrier| *barrier != State::BudgetUsed) {
                 pace.halt(barrier.words());
             }
@@ -57,12 +57,13 @@ impl Registry {
         }
     }
 
-    /// The pace for a blob of a repository that nobody waits for at this site; `None` while its policies let no bytes move.
+    /// Returns the rate limiter for a blob that no client at this site waits for; `None` while the repository's
+    /// policies block transfers.
     pub(in crate::registry) async fn background_pace(&self, name: &RepositoryName) -> Option<Arc<dyn DownloadPace>> {
         Some(ImagePace::new(self.clone(), self.meter_for(name).await.ok()?.1))
     }
 
-    /// The meter of the covering policy with the highest priority that may move bytes now, or else the reason to wait.
+    /// Returns the meter of the highest-priority covering policy that may transfer now, or else the reason to wait.
     async fn meter_for(&self, name: &RepositoryName) -> Result<(PolicyKey, Arc<PolicyMeter>), State> {
         let project = self.directory.read(|book| book.project(&name.project()).cloned()).ok_or(State::Failing)?;
         let view = self.placement_view().await;

@@ -20,10 +20,10 @@ use crate::jobs::{JobHandle, JobKind, JobRules, JobStorage};
 use crate::registry::Registry;
 use crate::registry::events::NotedEvent;
 
-/// How often a job looks at its windows and at other policies.
+/// The interval at which a job checks its windows and the other policies.
 const TICK: Duration = Duration::from_millis(250);
 
-/// How long a policy rests at a site after its job was stopped.
+/// The time a policy pauses at a site after its job was stopped.
 const STOPPED: Duration = Duration::from_secs(3600);
 
 #[derive(Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub(in crate::registry) struct ReplicateJob {
     id: Option<u32>,
 }
 
-/// What a job did.
+/// The result of a job.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(in crate::registry) struct Replicated {
     images: u64,
@@ -67,7 +67,7 @@ impl JobKind for ReplicateJob {
     type Output = Replicated;
     type Error = String;
 
-    // The node starts it again by itself, also after a crash.
+    // The node restarts it automatically, even after a crash.
     const RULES: JobRules = JobRules {
         at_once: 256,
         queue: 256,
@@ -115,7 +115,7 @@ impl JobKind for ReplicateJob {
     }
 }
 
-/// One job while it runs.
+/// A running job.
 struct Run<'a> {
     registry: &'a Registry,
     key: PolicyKey,
@@ -123,7 +123,7 @@ struct Run<'a> {
     meter: Arc<PolicyMeter>,
     running: Vec<(Claim, Arc<ImagePace>)>,
     done: Replicated,
-    /// The images that failed for the first time in this job. Later attempts that bring nothing leave no job behind.
+    /// The images that failed for the first time in this job. Retries that fetch nothing leave no job behind.
     failures: BTreeMap<(RepositoryName, Digest), String>,
     shown: (u64, u64),
 }
@@ -162,7 +162,7 @@ impl<'a> Run<'a> {
         self.done.bytes += self.running.iter().map(|(_, pace)| pace.bytes.load(Ordering::Relaxed)).sum::<u64>();
     }
 
-    /// Starts, rests and halts images. Returns whether the job goes on.
+    /// Starts, pauses and halts images. Returns whether the job continues.
     fn steer(&mut self, tell: &mpsc::Sender<(Arc<ImagePace>, Outcome)>) -> bool {
         let Self { registry, key, job, .. } = *self;
         let (now, must_stop, mut board) = (registry.clock.monotonic(), job.should_stop(), registry.board());
@@ -180,14 +180,14 @@ impl<'a> Run<'a> {
         let is_outranked = board.policies.get(&key).is_some_and(|work| board.is_outranked(work));
         for (claim, pace) in &self.running {
             pace.rests.store(is_outranked && barrier.is_none(), Ordering::Relaxed);
-            // Ranges that the budget has paid for are not cut off.
+            // Ranges already charged to the budget are not interrupted.
             if let Some(barrier) = barrier.filter(|barrier| *barrier != State::BudgetUsed) {
                 pace.halt(barrier.words());
             } else if !board.still_wants(&key, claim) {
                 pace.halt("the image is no longer wanted here");
             }
         }
-        // Images that failed before take one place at most.
+        // Images that failed before take at most one slot.
         while !is_outranked
             && let Some(claim) = board.claim(&key, self.running.iter().all(|(claim, _)| !claim.is_retry), now)
         {
@@ -207,7 +207,7 @@ impl<'a> Run<'a> {
         goes_on
     }
 
-    /// Tells webhooks how the replication of an image ended.
+    /// Notifies webhooks of the result of an image's replication.
     fn note(&self, claim: &Claim, status: &str, message: &str) {
         let details = serde_json::json!({ "status": status, "message": message });
         let event = NotedEvent::of_image(RegistryEventType::Replication, (&claim.repository, claim.digest), details);
@@ -235,7 +235,7 @@ impl<'a> Run<'a> {
             }
             Outcome::Failed(_, error) if !claim.is_retry || bytes > 0 => {
                 self.job.log(format!("{image}: {error}"));
-                // The error may name other sites and policies, which members of the project are not told.
+                // The error may name other sites and policies, which project members must not see.
                 self.note(&claim, "Error", "the image could not be fetched, and is tried again later");
                 self.failures.insert(item, format!("{image}: {error}"));
             }
@@ -248,7 +248,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// Reports an outcome whatever happens, also after a panic.
+/// Always reports an outcome, even after a panic.
 async fn attempt(
     registry: Registry,
     claim: Claim,
@@ -267,7 +267,7 @@ async fn attempt(
 }
 
 impl Registry {
-    /// Makes the images due that were pushed up to `at`, and ends the pauses after failures and after a stop.
+    /// Makes the images pushed up to `at` due, and cancels the pauses after failures and after a stop.
     pub(super) async fn start_policy(&self, key: &PolicyKey, at: Timestamp) {
         let meter = {
             let mut board = self.board();

@@ -1,7 +1,7 @@
-//! The progress of policies at all sites. Each site is asked when somebody looks, and by an authority after a change.
+//! The progress of policies at all sites. Sites are polled on request, and by an authority after a change.
 //!
-//! A site answers only about scopes that the asking site may hold. With each policy it sends a fingerprint of what it knows,
-//! so an answer that predates a push or an edit is recognised.
+//! A site reports only on scopes that the requesting site may hold. With each policy it sends a fingerprint of its
+//! state, so that a response which predates a push or an edit is recognised.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -31,35 +31,35 @@ use crate::mesh::services::{PLACEMENT_HEAD, PlacementReports};
 use crate::policy::AdminPermit;
 use crate::registry::Registry;
 
-/// Sites that are asked at once.
+/// Sites polled concurrently.
 const AT_ONCE: usize = 32;
 
-/// How long one site may take, with the way there.
+/// The timeout for one site, including the time to reach it.
 const ANSWER: Duration = Duration::from_secs(6);
 
-/// After this time no further site is asked.
+/// After this time no further site is polled.
 const ROUND: Duration = Duration::from_secs(10);
 
-/// Most policies in one question, and most bytes of a question and of the report on one policy.
+/// The most policies in one request, and the most bytes of a request and of one policy's report.
 const MAX_POLICIES: usize = 1024;
 const MAX_QUESTION: usize = 240 * 1024;
 const MAX_REPORT: usize = 16 * 1024;
 
-/// How often, and how far apart, a site looks for a policy that it is to start and has not received yet.
+/// The number and interval of checks for a policy that a site should start but has not received yet.
 const LOOKS: usize = 15;
 const LOOK: Duration = Duration::from_millis(200);
 
-/// The least time between two rounds that nobody asked for. In a large mesh it is a second for each site.
+/// The minimum time between two background rounds. In a large mesh it is one second per site.
 const COLLECT: Duration = Duration::from_secs(30);
 
-/// Which policies a status is about, and who is asked.
+/// The policies that a status covers, and the sites to poll.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StatusQuery<'a> {
     /// Only policies of this name.
     pub policy: Option<&'a str>,
     /// Only the policies of this project.
     pub project: Option<&'a str>,
-    /// Whether metered sites are asked too.
+    /// Whether metered sites are polled too.
     pub metered: bool,
 }
 
@@ -67,11 +67,11 @@ pub struct StatusQuery<'a> {
 struct Question {
     /// Each with the time of its version.
     policies: Vec<(PolicyKey, Timestamp)>,
-    /// Start them, with the images that were pushed up to this time.
+    /// If set, starts the policies for the images pushed up to this time.
     start: Option<Timestamp>,
 }
 
-/// One frame of an answer. There is one for each policy of the question, in their order.
+/// One frame of a response. There is one per requested policy, in the same order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Report {
     /// `None` if the site does not know the policy, or has not evaluated its latest changes.
@@ -79,16 +79,16 @@ struct Report {
     figures: PolicyAtSite,
 }
 
-/// The sites that a round asks.
+/// The sites that a round polls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Asked {
     All,
     Unmetered,
-    /// Of the unmetered ones that are online, those whose last report is out of date.
+    /// The unmetered online sites whose last report is out of date.
     Outdated,
 }
 
-/// The reports of a site, or why there are none.
+/// A site's reports, or the reason there are none.
 type Answer = Result<BTreeMap<PolicyKey, Report>, State>;
 
 impl Registry {
@@ -109,7 +109,8 @@ impl Registry {
         })
     }
 
-    /// How far the sites are; `None` if the query names a policy that does not exist. `turn` is held until all have answered.
+    /// Returns the progress of the sites; `None` if the query names a policy that does not exist. `turn` is held until
+    /// all have responded.
     pub async fn replication_status(
         &self,
         _permit: &AdminPermit,
@@ -124,8 +125,8 @@ impl Registry {
         Some(Box::pin(self.ask_sites(policies, None, asked, Some(turn))).await)
     }
 
-    /// At an authority, keeps the last reports of the sites current for as long as it is polled. So there are figures for
-    /// a site that goes offline, even if nobody looked before. Nothing is sent while all sites are complete.
+    /// At an authority, keeps the sites' last reports current for as long as it is polled. A site that goes offline
+    /// then has figures even if its status was never requested. Nothing is sent while all sites are complete.
     pub async fn collect_site_reports(&self) {
         loop {
             let sites = self.mesh.records().present().count();
@@ -138,7 +139,8 @@ impl Registry {
         }
     }
 
-    /// Starts a policy at its sites now: at all that answer if this site is an authority, else here. `None`: no such policy.
+    /// Starts a policy now: at all its responding sites if this site is an authority, else only here. `None`: no such
+    /// policy.
     pub async fn run_policy(
         &self,
         permit: &AdminPermit,
@@ -250,7 +252,8 @@ impl Registry {
         ReplicationStatus { policies: policies.into_iter().map(status).collect() }
     }
 
-    /// The fingerprints that the asked sites have if they know what this site knows. Sites with the same scopes share them.
+    /// Returns the fingerprints that the polled sites have if they are in sync with this one. Sites with the same
+    /// scopes share them.
     fn bases(
         &self,
         policies: &[(PolicyKey, Option<String>, PlacementRule)],
@@ -302,7 +305,7 @@ impl Registry {
     }
 
     async fn ask_site(&self, site: NodeKey, question: &Question) -> Answer {
-        // A site drops a stream whose head it does not know.
+        // A site drops a stream whose header it does not know.
         let broken = |error| if error == StreamError::Reset { State::OldVersion } else { State::Silent };
         let (member, mut reports) = (self.mesh.member().ok_or(State::Silent)?, BTreeMap::new());
         for policies in question.policies.chunks(MAX_POLICIES) {
@@ -339,7 +342,7 @@ impl Registry {
         }
     }
 
-    /// A policy in a scope that may not be shown is reported like one that is unknown.
+    /// A policy in a scope hidden from the requester is reported like an unknown one.
     fn reports(&self, question: &Question, is_caught_up: bool, is_shown: &dyn Fn(&ScopeId) -> bool) -> Vec<Report> {
         let (board, times) = (self.board(), (self.clock.monotonic(), self.now()));
         let report = |(key, _): &(PolicyKey, Timestamp)| match board

@@ -1,5 +1,5 @@
-//! The starts of preheat policies, which Harbor's clients follow as executions. State: the latest ones that were ordered at
-//! this site, in one local value.
+//! The starts of preheat policies, which Harbor's clients track as executions. State: the latest ones requested at this
+//! site, in one local value.
 
 use protocol::Timestamp;
 use protocol::record::governed::PlacementPolicy;
@@ -18,7 +18,7 @@ const KEPT: usize = 500;
 pub struct PreheatStart {
     /// Its id. Ids grow at each site, and differ from that of the policy.
     pub id: u32,
-    /// When it was ordered.
+    /// The time it was requested.
     pub at: Timestamp,
     /// The id of the policy, and the time of its creation.
     policy: (u32, Timestamp),

@@ -1,4 +1,4 @@
-//! How far this site is with each policy: for the status, the metrics, the list of problems and the live stream.
+//! This site's progress on each policy, for the status, the metrics, the list of problems and the live stream.
 
 use std::time::Duration;
 
@@ -19,17 +19,17 @@ pub(super) const MAX_LAGGING: usize = 5;
 /// Most bytes of an error in a status.
 const MAX_ERROR: usize = 400;
 
-/// A policy is a problem when an image that fails, or one that should come at once, has been missing for this many seconds.
+/// The seconds that a failing or immediately due image may be missing before its policy is listed as a problem.
 const FAILING: u64 = 60;
 const LAGGING: u64 = 3600;
 
 /// Most policies in the list of problems.
 const MAX_TROUBLES: usize = 20;
 
-/// Between two updates of the metrics.
+/// The interval between metric updates.
 const PERIOD: Duration = Duration::from_millis(900);
 
-/// When the figures were last published, and those that listeners are told about.
+/// The time the figures were last published, and the figures sent to listeners.
 #[derive(Debug, Default)]
 pub(super) struct Published {
     at: Duration,
@@ -42,7 +42,8 @@ fn shortened(text: &str) -> String {
 }
 
 impl Board {
-    /// Equal at two sites that know the same about a policy, within the scopes that both may hold.
+    /// Returns a fingerprint that is equal at two sites with the same state of a policy, within the scopes that both
+    /// may hold.
     pub(super) fn basis(&self, work: &PolicyWork, is_shared: &dyn Fn(&ScopeId) -> bool) -> u64 {
         let shares = work.shares.values().filter(|share| is_shared(&share.scope));
         let policy = fingerprint(&json!(*work.policy()));
@@ -104,7 +105,7 @@ impl Board {
         }
     }
 
-    /// What happens to the due images of a policy that may move bytes.
+    /// Returns the state of the due images of a policy that may transfer.
     fn activity<'a>(
         &self,
         work: &PolicyWork,
@@ -129,7 +130,7 @@ fn trouble(work: &PolicyWork, figures: &PolicyAtSite, at: Timestamp) -> Option<R
         || figures.state == State::Failing && missing == 0
         || fails
         || is_prompt && figures.lag_seconds >= LAGGING;
-    // No site can mend a missing platform, so only the policy's status warns of it.
+    // No site can fix a missing platform, so only the policy's status warns of it.
     (is_trouble && figures.state != State::NoPlatform).then(|| ReplicationTrouble {
         policy: policy.name.clone(),
         project: work.project.as_ref().map(ToString::to_string),
@@ -141,7 +142,7 @@ fn trouble(work: &PolicyWork, figures: &PolicyAtSite, at: Timestamp) -> Option<R
 }
 
 impl Registry {
-    /// Updates the metrics and the problems, and tells listeners if something has changed.
+    /// Updates the metrics and the problems, and notifies listeners of changes.
     pub(super) fn publish_figures(&self, published: &mut Published) {
         let (now, at, board) = (self.clock.monotonic(), self.now(), self.board());
         let has_jobs = board.policies.values().any(|work| work.jobs > 0);

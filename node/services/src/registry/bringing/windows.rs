@@ -24,7 +24,7 @@ struct Window {
     closes: u16,
 }
 
-/// When the bytes of a policy may move.
+/// The time windows in which a policy may transfer.
 #[derive(Clone, Debug)]
 pub struct Windows {
     windows: Vec<Window>,
@@ -97,10 +97,10 @@ fn parse_schedule(policy: &PlacementPolicy) -> Result<JobTiming, String> {
 }
 
 impl Windows {
-    /// Reads the windows, the time zone and the schedule of a policy.
+    /// Parses the windows, time zone and schedule of a policy.
     ///
     /// # Errors
-    /// What is wrong with one of them, for the person who entered it.
+    /// A message for the user that describes the invalid value.
     pub fn parse(policy: &PlacementPolicy) -> Result<Self, String> {
         let zone = match policy.time_zone.trim() {
             "" => TimeZone::UTC,
@@ -120,19 +120,19 @@ impl Windows {
         Ok(Self { windows, zone, schedule: parse_schedule(policy)? })
     }
 
-    /// Whether bytes may move at this time. Without windows they always may.
+    /// Whether transfers are allowed at this time. Without windows they always are.
     #[must_use]
     pub fn is_open_at(&self, now: Timestamp) -> bool {
         self.windows.is_empty() || self.periods(now, 2).iter().any(|(opens, closes)| (*opens..*closes).contains(&now))
     }
 
-    /// When the next window opens after `now`.
+    /// Returns the time the next window opens after `now`.
     #[must_use]
     pub fn next_opening(&self, now: Timestamp) -> Option<Timestamp> {
         self.periods(now, DAYS_AHEAD).into_iter().map(|(opens, _)| opens).find(|opens| *opens > now)
     }
 
-    /// When the window that is open at `now`, or else the next one, closes; `None` if none ever does.
+    /// Returns the closing time of the window open at `now`, or else of the next one; `None` if none ever closes.
     #[must_use]
     pub fn next_closing(&self, now: Timestamp) -> Option<Timestamp> {
         let periods = self.periods(now, DAYS_AHEAD);
@@ -160,7 +160,7 @@ impl Windows {
         self.local(now).map_or(0, |at| i32::from(at.year()) * 12 + i32::from(at.month()))
     }
 
-    /// When the next calendar month begins.
+    /// Returns the start of the next calendar month.
     #[must_use]
     pub fn next_month(&self, now: Timestamp) -> Option<Timestamp> {
         self.instant(self.local(now)?.date().last_of_month(), MINUTES_OF_DAY)
@@ -170,12 +170,13 @@ impl Windows {
         Some(self.zone.to_datetime(to_jiff(at)?))
     }
 
-    /// What the clocks of the zone show, written as a time in UTC: cron is calculated in UTC.
+    /// Returns the zone's wall-clock time as if it were UTC, because cron is calculated in UTC.
     fn wall_clock(&self, at: Timestamp) -> Option<Timestamp> {
         from_jiff(TimeZone::UTC.to_timestamp(self.local(at)?).ok()?)
     }
 
-    /// The reverse. A time that daylight saving repeats has two instants; one that it skips lies an hour later.
+    /// The inverse of `wall_clock`. A time that daylight saving repeats has two instants; a skipped time moves an hour
+    /// later.
     fn instants(&self, wall_clock: Timestamp) -> Option<[Timestamp; 2]> {
         let local = TimeZone::UTC.to_datetime(to_jiff(wall_clock)?);
         let (first, later) = (self.zone.to_timestamp(local), self.zone.to_ambiguous_timestamp(local).later());
@@ -188,7 +189,7 @@ impl Windows {
         from_jiff(self.zone.to_timestamp(date.at(hour, minute, 0, 0)).ok()?)
     }
 
-    /// The open periods of so many days from yesterday on, in order. Those that touch are joined.
+    /// Returns the open periods of `days` days from yesterday on, in order. Adjacent periods are merged.
     fn periods(&self, now: Timestamp, days: usize) -> Vec<(Timestamp, Timestamp)> {
         let yesterday = self.local(now).and_then(|now| now.date().yesterday().ok());
         let mut periods = Vec::new();

@@ -1,5 +1,5 @@
-//! Stores a verified bundle: records, then blobs, then manifests, and last the ledger. Every step can be repeated, so
-//! an import that was interrupted is completed by the next.
+//! Stores a verified bundle: records, then blobs, then manifests, and last the ledger. Every step is idempotent, so the
+//! next import completes an interrupted one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +22,10 @@ const BATCH: usize = 1024;
 /// A repository, and the scope of its project.
 type Place = (RepositoryName, ScopeId);
 
-/// What an import did not take.
+/// The items that an import skipped.
 #[derive(Debug, Default)]
 struct LeftOut {
-    /// Records: from the future, of other projects, and of authors that are unknown or at their limit.
+    /// Skipped records: from the future, of other projects, and of authors that are unknown or at their limit.
     early: u64,
     foreign: u64,
     unadmitted: u64,
@@ -64,7 +64,7 @@ impl Registry {
             }
             ledger.note_stated(&statement, received.stock);
         }
-        // A bundle of which something was left out may be imported again.
+        // A bundle with skipped items may be imported again.
         if problems.is_empty() {
             ledger.note_imported(mark);
             self.mesh.end_catch_up().await?;
@@ -78,7 +78,7 @@ impl Registry {
         Ok(BundleReport { new: Some(received.new), problems: bounded(problems), notes, ..received.report })
     }
 
-    /// Stores the records that this site would take from a peer; returns how many were new.
+    /// Stores the records that this site would accept from a peer. Returns the number of new ones.
     async fn take_records(&self, records: Vec<StoredRecord>, left: &mut LeftOut) -> Result<u64, BundleError> {
         let (store, now, count) = (self.mesh.records(), self.now(), records.len());
         let trust = ScopeId::trust(store.trust().mesh());
@@ -86,7 +86,7 @@ impl Registry {
         rest.retain(|held| Timeliness::of(held.record.time(), now) == Timeliness::Due);
         left.early += (count - rest.len()) as u64;
         let mut new = 0;
-        // Grants decide which projects this site takes, and the record of a project gives its scope a name.
+        // Grants decide which projects this site accepts, and a project's record gives its scope a name.
         for round in 0..3 {
             let roster = store.present();
             let taken: Vec<StoredRecord>;
@@ -108,7 +108,8 @@ impl Registry {
         Ok(new)
     }
 
-    /// Stores blobs and manifests where records name them. Returns the repositories in which one still lacks a blob.
+    /// Stores blobs and manifests where records name them. Returns the repositories in which a manifest still lacks a
+    /// blob.
     async fn take_content(
         &self,
         received: &mut Received,
@@ -170,7 +171,7 @@ impl Registry {
         Ok(incomplete)
     }
 
-    /// The scope in which a repository takes a manifest and its blobs, or why it does not.
+    /// Returns the scope in which a repository accepts a manifest and its blobs, or the reason it does not.
     async fn place_for(&self, name: &RepositoryName, digest: &Digest) -> Result<Result<ScopeId, String>, BundleError> {
         let (meta, roster) = (self.store.meta(), self.mesh.records().present());
         let scope = meta.scope(&name.project()).await?.filter(|scope| roster.may_hold(&roster.me(), scope));
@@ -180,7 +181,7 @@ impl Registry {
         if let Err(refusal) = self.check_region_of(&roster.me(), name) {
             return Ok(Err(refusal.to_string()));
         }
-        // The blobs of a deleted image stay as long as an upload would: a bundle that is still to come may rely on them.
+        // The blobs of a deleted image stay as long as an upload would, because a later bundle may rely on them.
         let is_recorded = meta.artifact(name, &Reference::Digest(*digest)).await?.is_some()
             || meta.deleted_manifest(name, digest).await?.is_some();
         Ok(if is_recorded { Ok(scope) } else { Err("no valid record names one of its manifests".into()) })

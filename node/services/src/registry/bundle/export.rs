@@ -1,4 +1,4 @@
-//! Plans, signs and streams a bundle, and notes it as sent once its file is confirmed. State: [`Unconfirmed`].
+//! Plans, signs and streams a bundle, and records it as sent once its file is confirmed. State: [`Unconfirmed`].
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -50,7 +50,7 @@ impl Order {
     }
 }
 
-/// What changes in a ledger when the file of an export is confirmed.
+/// The ledger update to apply when an export's file is confirmed.
 #[derive(Debug)]
 pub(super) struct Unconfirmed {
     report: BundleReport,
@@ -71,7 +71,7 @@ pub struct BundleStream {
     records: VecDeque<StagedBlob>,
     inventory: Bytes,
     index: Bytes,
-    /// The file that is being read, and the place in it.
+    /// The file being read, and the offset in it.
     reading: Option<(OpenBlob, u64)>,
     /// The zeros that are due before the next header; `None` after the end.
     padding: Option<usize>,
@@ -118,7 +118,7 @@ impl BundleStream {
 }
 
 impl Registry {
-    /// What a bundle would hold. Fetches manifests that only other sites have, and changes nothing else.
+    /// Reports what a bundle would contain. Fetches manifests that only other sites have, and changes nothing else.
     pub async fn plan_bundle(&self, _: &AdminPermit, request: BundleExportReq) -> Result<BundleReport, BundleError> {
         Ok(self.prepare_aside(request, true).await?.1.report)
     }
@@ -142,10 +142,10 @@ impl Registry {
         Ok(stream)
     }
 
-    /// Notes that the file of an export was stored completely.
+    /// Records that an export's file was stored completely.
     ///
     /// # Errors
-    /// [`BundleError::Absent`] if no such export waits, and faults of the store.
+    /// [`BundleError::Absent`] if no such export is pending, and storage errors.
     pub async fn confirm_bundle(&self, _: &AdminPermit, id: &str) -> Result<BundleReport, BundleError> {
         let mut unconfirmed = self.bundles.unconfirmed.lock().await;
         let at = unconfirmed.iter().position(|export| export.report.id == id);

@@ -12,7 +12,7 @@ use wire::bundle::{BundleCounts, BundleReport};
 /// The version of the format.
 pub(super) const FORMAT: u32 = 1;
 
-/// What the exporter's signature is derived for.
+/// The derivation context of the exporter's signature.
 pub(super) const CONTEXT: &str = "portolan bundle statement 1";
 
 pub(super) const LAYOUT: (&str, &[u8]) = ("oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#);
@@ -36,7 +36,7 @@ const MAX_SITE_NAME: usize = 255;
 /// The end of the year 9999, in milliseconds.
 const LATEST: u64 = 253_402_300_799_000;
 
-/// Why a file is not imported.
+/// The reason that a file is not imported.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BundleRefusal {
     /// It does not begin like a bundle.
@@ -48,28 +48,28 @@ pub enum BundleRefusal {
     /// A later version wrote it.
     #[error("the bundle has format {0}, which this version can't read: upgrade this site")]
     Newer(u32),
-    /// It ends early.
+    /// It is truncated.
     #[error("the bundle is truncated after {0} bytes: copy it again")]
     Truncated(u64),
-    /// A part is not what the statement says.
+    /// A part does not match the statement.
     #[error("the bundle is damaged ({0}): copy it again")]
     Damaged(String),
-    /// The signature does not fit.
+    /// The signature is invalid.
     #[error("the bundle's signature is invalid: its statement was changed, or signed with another key")]
     Signature,
     /// The exporter signed something that no export writes.
     #[error("the bundle is malformed: {0}")]
     Malformed(String),
-    /// Of another mesh.
+    /// It belongs to another mesh.
     #[error("the bundle comes from another mesh. To take only its images, use `portolan import oci-layout`")]
     OtherMesh,
-    /// For another site.
+    /// It is addressed to another site.
     #[error("the bundle is for the site {0:?}, and this node does not have that site's key: import it there")]
     OtherReceiver(String),
     /// The exporter never had a grant.
     #[error("the bundle is signed by a key that belongs to no site of this mesh")]
     Stranger,
-    /// The exporter's grant was ended.
+    /// The exporter's grant was revoked.
     #[error("the bundle comes from the site {0:?}, which was revoked or removed from the mesh")]
     Revoked(String),
     /// This site's own grant has lapsed, and the bundle has no new one.
@@ -124,7 +124,7 @@ mod key_as_text {
     }
 }
 
-/// What the exporter signs.
+/// The signed description of a bundle.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Statement {
     pub(super) format: u32,
@@ -145,7 +145,7 @@ pub(super) struct Statement {
     pub(super) blobs: Vec<Part>,
 }
 
-/// What an entry holds.
+/// The kind of an entry's content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EntryKind {
     /// The file of records with this number.
@@ -226,7 +226,7 @@ impl Statement {
         Ok(())
     }
 
-    /// What the statement, which was read from `text`, says of its bundle.
+    /// Builds the bundle's report from the statement, which was parsed from `text`.
     pub(super) fn report(&self, text: &[u8]) -> BundleReport {
         let length = |header: usize, size: u64| header as u64 + size + padding(size) as u64;
         let entries: u64 = self.entries().map(|entry| length(entry.header().len(), entry.part.size)).sum();

@@ -25,10 +25,10 @@ const PAGE: usize = 256;
 /// Most tags of one manifest that the layout's index names.
 const MAX_TAGS: usize = 10_000;
 
-/// Indexes within indexes whose manifests are fetched one level after the other.
+/// The maximum depth of nested indexes, whose manifests are fetched level by level.
 const MAX_DEPTH: usize = 8;
 
-/// After so many fetches in a row that reached no site, the export stops trying.
+/// The export stops trying after this many consecutive fetches that reached no site.
 const MAX_UNREACHABLE: u32 = 8;
 
 /// The images to export from one repository, each with its platforms; none means all.
@@ -51,7 +51,8 @@ pub(super) struct Content {
     pub(super) scopes: BTreeSet<ScopeId>,
     /// The keys of the records that describe them: manifests, verdicts and tags.
     pub(super) keys: BTreeSet<(ScopeId, RecordKey)>,
-    /// Marks of manifests: those in the bundle; those that are alive, and those stored whole, in the receiver's projects.
+    /// Manifest marks: of those in the bundle, and of the live and the completely stored ones in the receiver's
+    /// projects.
     pub(super) sent: BTreeSet<u64>,
     pub(super) alive: BTreeSet<u64>,
     pub(super) whole: BTreeSet<u64>,
@@ -68,7 +69,8 @@ impl Content {
         self.manifests.contains_key(digest) || self.blobs.contains_key(digest)
     }
 
-    /// The layout's `index.json`. It names only images that are whole in this bundle, since other tools fail on the rest.
+    /// The layout's `index.json`. It names only images that are complete in this bundle, since other tools fail on the
+    /// rest.
     pub(super) fn index(&self) -> Vec<u8> {
         let whole = self.listed.iter().filter(|listed| listed.parts.iter().all(|digest| self.has(digest)));
         let mut seen = BTreeSet::new();
@@ -103,7 +105,7 @@ fn want(wanted: &mut Wanted, image: Digest, platforms: &BTreeSet<String>) {
 }
 
 impl Registry {
-    /// Goes through all repositories, for the images to export and for what this site has.
+    /// Scans all repositories for the images to export and for this site's inventory.
     pub(super) async fn choose_content(&self, order: &Order) -> Result<Content, BundleError> {
         let (view, mut content) = (self.placement_view().await, Content::default());
         self.check_policies(order, &view)?;
@@ -215,7 +217,7 @@ impl Registry {
         Ok(images.iter().filter(is_meant).map(|it| it.digest).collect())
     }
 
-    /// Whether the bytes of a repository may go into this bundle. Says why if they may not.
+    /// Returns whether a repository's bytes may go into this bundle. If not, adds the reason to the report.
     fn may_leave(&self, order: &Order, (project, name): (&ProjectEntry, &RepositoryName), into: &mut Content) -> bool {
         let Some(receiver) = &order.receiver else {
             if self.residency_of(name).is_some() {
@@ -232,7 +234,8 @@ impl Registry {
         why.is_none()
     }
 
-    /// Notes the manifests of a repository that the receiver may hold. If `with_blobs`, returns the blobs it has there.
+    /// Records a repository's manifests that the receiver may hold. If `with_blobs`, returns the blobs that the
+    /// receiver has there.
     async fn take_stock(
         &self,
         order: &Order,
@@ -334,7 +337,7 @@ impl Registry {
         'fetching: for _ in 0..MAX_DEPTH {
             let found = self.image_parts(image.name, image.digest, image.platforms).await?;
             let is_needed = |part: &&ImagePart| {
-                // Only its bytes tell which children of an index are for which platform.
+                // Only an index's content shows which child is for which platform.
                 (part.is_manifest && !image.platforms.is_empty())
                     || (image.is_lacking(order, part) && (part.is_manifest || !order.is_dry_run))
             };

@@ -1,5 +1,5 @@
-//! Receives a bundle and verifies all of it. State: the staged files of one import. They are invisible, and go when
-//! the import is dropped or the node restarts.
+//! Receives a bundle and verifies all of it. State: the staged files of one import. They are invisible, and are deleted
+//! when the import is dropped or the node restarts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,14 +28,14 @@ use storage::uploads::{StagedBlob, StagingError, Writer};
 /// Most bytes of records about trust, which are evaluated in memory: more than 10,000 sites write in ten years.
 const MAX_TRUST: usize = 256 << 20;
 
-/// Where the bytes of the present entry go.
+/// The destination of the current entry's bytes.
 #[derive(Debug)]
 enum Sink {
     Staged(Box<Writer>),
     Hashed(Box<Hasher>),
 }
 
-/// What has come of a bundle.
+/// The parts of a bundle received so far.
 #[derive(Debug)]
 pub(super) struct Received {
     pub(super) statement: Arc<Statement>,
@@ -50,13 +50,13 @@ pub(super) struct Received {
 }
 
 impl Received {
-    /// What the ledger remembers this bundle by.
+    /// The mark that identifies this bundle in the ledger.
     pub(super) fn mark(&self) -> u64 {
         mark(blake3::hash(self.report.id.as_bytes()).as_bytes())
     }
 }
 
-/// An import while its file arrives.
+/// An import in progress.
 #[derive(Debug)]
 pub struct BundleImport {
     registry: Registry,
@@ -118,7 +118,7 @@ impl Registry {
         Ok(())
     }
 
-    /// Checks the exporter and this site by the trust that would hold after the import.
+    /// Validates the exporter and this site against the trust state that the import would produce.
     async fn check_sites(&self, received: &mut Received) -> Result<(), BundleError> {
         let (known, mut acts) = (self.store.meta().trust(), BTreeMap::<RecordId, StoredRecord>::new());
         acts.extend(received.trust.iter().map(|held| (held.record.id(), held.clone())));
@@ -164,19 +164,19 @@ impl Registry {
 }
 
 impl BundleImport {
-    /// Takes the next bytes of the file.
+    /// Consumes the next bytes of the file.
     ///
     /// # Errors
-    /// [`BundleError`]; then nothing has changed.
+    /// [`BundleError`]; nothing has changed then.
     pub async fn feed(&mut self, input: Bytes) -> Result<(), BundleError> {
         let outcome = Box::pin(self.read(input)).await;
         self.audited(outcome)
     }
 
-    /// Ends the file, and stores its content. That goes on when the caller is dropped.
+    /// Ends the file and stores its content. Storing continues if the caller is dropped.
     ///
     /// # Errors
-    /// [`BundleError`]. After a refusal nothing has changed; after a fault the import can be repeated.
+    /// [`BundleError`]. After a rejection nothing has changed; after an internal error the import can be retried.
     pub async fn finish(mut self, _: &AdminPermit) -> Result<BundleReport, BundleError> {
         let outcome = Box::pin(self.store()).await;
         self.audited(outcome)
@@ -258,7 +258,7 @@ impl BundleImport {
     async fn begin(&mut self, entry: Entry) -> Result<(), BundleError> {
         let received = self.received.as_mut().ok_or(BundleRefusal::NotABundle)?;
         if entry.kind == EntryKind::Inventory {
-            // The records have come, and no image has been staged yet.
+            // The records have arrived, and no image has been staged yet.
             if received.record_count != received.statement.record_count {
                 return Err(malformed("the number of its records is wrong").into());
             }

@@ -1,4 +1,4 @@
-//! What this site remembers of its exchange of bundles with one other site. State: one local value for each site.
+//! The history of bundles exchanged with one other site. State: one local value per site.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -9,13 +9,13 @@ use super::format::Statement;
 use super::stock::Stock;
 use storage::meta::{MetaError, MetaStore};
 
-/// Sent bundles that are told apart; older ones are merged.
+/// Sent bundles that are tracked separately; older ones are merged.
 const MAX_SENT: usize = 32;
 
 /// Imported bundles that are remembered. Importing an older one again is accepted, and changes no record.
 const MAX_IMPORTED: usize = 4096;
 
-/// The marks of what one or more bundles carried.
+/// The marks of the content of one or more bundles.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Sent {
     /// The last of those bundles.
@@ -24,14 +24,14 @@ pub(super) struct Sent {
     pub(super) manifests: BTreeSet<u64>,
 }
 
-/// See the module.
+/// The bundle history for one other site.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Ledger {
     /// The sequence of the last bundle for that site.
     pub(super) exported: u64,
     /// Bundles for that site that its statement does not account for, oldest first.
     pub(super) sent: VecDeque<Sent>,
-    /// What that site had, by its newest bundle.
+    /// That site's inventory, according to its newest bundle.
     pub(super) stated: Stock,
     /// The highest sequence and the latest time of its bundles for this site.
     pub(super) heard: (u64, u64),
@@ -44,7 +44,7 @@ fn name(site: &NodeKey) -> String {
 }
 
 impl Ledger {
-    /// The ledger for a site. One that this version can't read counts as empty, which only makes the next bundle larger.
+    /// Loads a site's ledger. An unreadable one counts as empty, which only makes the next bundle larger.
     pub(super) async fn load(meta: &dyn MetaStore, site: &NodeKey) -> Result<Self, MetaError> {
         Ok(meta.local(name(site)).await?.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
     }
@@ -68,8 +68,8 @@ impl Ledger {
         self.stated.manifests.contains(&mark) || self.sent.iter().any(|sent| sent.manifests.contains(&mark))
     }
 
-    /// Notes a bundle for the site. Manifests that are not `alive` are forgotten: the site will drop them too, and needs
-    /// them again if they are pushed again.
+    /// Records a bundle sent to the site. Manifests that are not `alive` are removed: the site will drop them too, and
+    /// needs them again if they are pushed again.
     pub(super) fn note_sent(&mut self, sent: Sent, alive: &BTreeSet<u64>) {
         let known = self.sent.iter_mut().map(|sent| &mut sent.manifests).chain([&mut self.stated.manifests]);
         known.for_each(|marks| marks.retain(|mark| alive.contains(mark)));
@@ -84,10 +84,10 @@ impl Ledger {
         }
     }
 
-    /// Notes what the site says it has, unless a newer statement is known. That replaces the guess for all bundles up to
-    /// the last that it imported, so the content of a lost one is sent again.
+    /// Records the site's inventory, unless a newer statement is known. It replaces the estimate for all bundles up to
+    /// the last that the site imported, so the content of a lost bundle is sent again.
     pub(super) fn note_stated(&mut self, statement: &Statement, stock: Stock) {
-        // A site that was restored from a back-up uses numbers again, and a clock can go back; both at once is rare.
+        // A site restored from a backup reuses numbers, and a clock can go back; both at once is rare.
         if statement.sequence > self.heard.0 || statement.created > self.heard.1 {
             self.sent.retain(|sent| sent.sequence > stock.imported);
             self.exported = self.exported.max(stock.imported);

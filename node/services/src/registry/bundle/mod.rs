@@ -42,7 +42,7 @@ pub use reader::BundleCheck;
 /// Most problems that a report lists one by one.
 const MAX_PROBLEMS: usize = 100;
 
-/// See the module.
+/// The registry's state for exports and imports.
 #[derive(Debug, Default)]
 pub(super) struct BundleState {
     /// Exports whose file has not been confirmed yet, oldest first. The lock also guards changes of ledgers.
@@ -51,10 +51,10 @@ pub(super) struct BundleState {
     applying: tokio::sync::Mutex<()>,
 }
 
-/// Why a bundle was not exported or imported.
+/// A failure to export or import a bundle.
 #[derive(Debug, thiserror::Error)]
 pub enum BundleError {
-    /// The request can't be met as it is.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
     /// Something that the request names does not exist.
@@ -63,13 +63,13 @@ pub enum BundleError {
     /// The file is refused.
     #[error("{0}. Nothing was imported")]
     Refused(#[from] BundleRefusal),
-    /// The site, or its grant.
+    /// An error concerning the site or its grant.
     #[error(transparent)]
     Mesh(#[from] MeshError),
-    /// The list of images.
+    /// Listing the images failed.
     #[error(transparent)]
     Shelf(#[from] ShelfError),
-    /// Not the caller's fault.
+    /// An internal error.
     #[error(transparent)]
     Fault(#[from] InternalFault),
 }
@@ -92,7 +92,7 @@ faults! {
     std::io::Error => |error| InternalFault::Store(StoreError::Uploads(StagingError::Io(error))),
 }
 
-/// Cuts a list of problems to its bound, and says how many more there are.
+/// Truncates a list of problems to its limit, and appends the number omitted.
 fn bounded(mut problems: Vec<String>) -> Vec<String> {
     if problems.len() > MAX_PROBLEMS {
         let more = problems.split_off(MAX_PROBLEMS).len();

@@ -1,4 +1,4 @@
-//! Reads a bundle from pieces of any size. No I/O; it holds the head of the file until the statement is complete.
+//! Parses a bundle from chunks of any size. No I/O; it buffers the start of the file until the statement is complete.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,11 +11,11 @@ use wire::bundle::BundleReport;
 
 use super::format::{self, BLOCK, BundleRefusal, CONTEXT, Entry, FORMAT, MAX_LIST, Statement, padding};
 
-/// Where the signature and the statement begin.
+/// The offsets of the signature and the statement.
 const SIGNATURE_AT: usize = 3 * BLOCK;
 const STATEMENT_AT: usize = 5 * BLOCK;
 
-/// What the reader has found. Whoever takes the bytes of an entry compares them with its digest.
+/// An item that the reader has parsed. The consumer of an entry's bytes must verify them against its digest.
 #[derive(Debug)]
 pub(super) enum Found {
     /// The statement, signed by the key that it names as the exporter's.
@@ -27,16 +27,16 @@ pub(super) enum Found {
 
 #[derive(Debug)]
 enum Expecting {
-    /// The head: what has come of it, and the length of the statement once that is known.
+    /// The head: its bytes so far, and the statement's length once known.
     Head(Vec<u8>, Option<usize>),
     /// These bytes, and then the content of this entry, or the end of the file.
     Header(Bytes, Option<Entry>),
-    /// So many more bytes of an entry.
+    /// This many more bytes of an entry.
     Content(Entry, u64),
     Nothing,
 }
 
-/// See the module.
+/// An incremental bundle parser.
 #[derive(Debug)]
 pub(super) struct Reader {
     expecting: Expecting,
@@ -51,7 +51,7 @@ impl Default for Reader {
 }
 
 impl Reader {
-    /// Takes bytes from the front of `input` until it has found something; `None`: it needs more input.
+    /// Consumes bytes from the front of `input` until it has parsed an item. `None`: it needs more input.
     pub(super) fn next(&mut self, input: &mut Bytes) -> Result<Option<Found>, BundleRefusal> {
         loop {
             let (at, offset) = (self.offset, &mut self.offset);
@@ -164,7 +164,7 @@ pub struct BundleCheck {
 }
 
 impl BundleCheck {
-    /// Takes the next bytes of the file.
+    /// Consumes the next bytes of the file.
     pub fn feed(&mut self, mut input: Bytes) -> Result<(), BundleRefusal> {
         while let Some(found) = self.reader.next(&mut input)? {
             match found {

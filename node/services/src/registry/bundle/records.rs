@@ -1,7 +1,7 @@
 //! Chooses the records of a bundle.
 //!
-//! Bundles may be imported in any order, so each repeats the records without which its content can't be judged, until
-//! the receiver has stated that it has them: trust, projects, and the rules and descriptions of the bundle's images.
+//! Bundles may be imported in any order, so each repeats the records needed to evaluate its content until the receiver
+//! has stated that it has them: trust, projects, and the rules and descriptions of the bundle's images.
 
 use protocol::record::{HybridTime, Record, RecordId, RecordKind, ScopeId, StoredRecord};
 
@@ -27,7 +27,7 @@ const RULES: [RecordKind; 6] = [
     RecordKind::PLACEMENT,
 ];
 
-/// Why a record is in a bundle. An importer stores them in this order, so no tag is visible before its gate.
+/// A record's purpose in a bundle. An importer stores records in this order, so no tag is visible before its gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Role {
     Trust,
@@ -41,7 +41,7 @@ enum Role {
 #[derive(Debug, Default)]
 pub(super) struct ChosenRecords {
     pub(super) ids: Vec<RecordId>,
-    /// Whether more are lacking than a bundle holds.
+    /// Whether the receiver lacks more records than fit into a bundle.
     pub(super) has_more: bool,
     /// This site's records of the scopes that the receiver may hold.
     pub(super) stock: Stock,

@@ -60,7 +60,7 @@ impl Group {
     }
 }
 
-/// See the module.
+/// A site's inventory of records and manifests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Stock {
     /// The highest sequence that the site has imported from the reader of this statement.
@@ -83,7 +83,8 @@ impl Stock {
         place(record).is_some_and(|(key, number)| self.groups.get(&key).is_some_and(|group| group.has(number)))
     }
 
-    /// Forgets the groups whose numbers stand for other records here. `listed` has this site's records that it lists.
+    /// Removes the groups whose numbers denote other records at this site. `listed` holds this site's records that the
+    /// inventory lists.
     pub(super) fn forget_forks(&mut self, listed: &Self) {
         self.groups.retain(|key, theirs| {
             listed.groups.get(key).is_none_or(|ours| ours.count < theirs.count || ours.sum == theirs.sum)

@@ -1,4 +1,4 @@
-//! The reader against damage, and the statement of what a site has.
+//! Tests of the reader with damaged input, and of the site inventory.
 
 use proptest::prelude::*;
 use protocol::identity::NodeSecret;

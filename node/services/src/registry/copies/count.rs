@@ -11,10 +11,10 @@ use wire::copies::CopyCounts;
 use super::survey::{CopySurvey, ImageWalk};
 use crate::registry::{Registry, ShelfError};
 
-/// Between two looks at whether anything has changed.
+/// The interval between checks for changes.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// The rest after a count, for each image. It bounds the average load and traffic, whatever the size of the registry.
+/// The pause after a count, per image. It bounds the average load and traffic, whatever the size of the registry.
 const REST_PER_IMAGE: Duration = Duration::from_millis(100);
 
 /// A count is repeated after this time without a change here, because other sites fetch and prune without a record.
@@ -26,7 +26,7 @@ const MAX_IMAGES: u64 = 100_000;
 /// Most images that a count names of each kind.
 const MAX_NAMED: usize = 20;
 
-/// The facts whose change calls for a new count.
+/// The inputs whose change triggers a new count.
 #[derive(PartialEq, Eq)]
 struct CountInputs {
     records: u64,
@@ -61,7 +61,7 @@ impl Registry {
         }
     }
 
-    /// `None` at a site that does not count: one that is no authority, or that never had another site beside it.
+    /// Returns `None` at a site that does not count: it is not an authority, or its mesh never had a second site.
     async fn count_inputs(&self) -> Option<CountInputs> {
         let (roster, member) = (self.mesh.records().present(), self.mesh.member()?);
         if !roster.administers(&roster.me()) || self.mesh.records().trust().nodes().count() < 2 {
@@ -99,7 +99,7 @@ impl Registry {
         let sites = survey.roster.keys().len() as u64;
         let mut counts = CopyCounts { counted: self.now(), sites, ..CopyCounts::default() };
         while let Some(batch) = Box::pin(walk.next(self)).await? {
-            // Other sites deny having bytes that may not come to this region.
+            // Other sites deny having bytes that may not enter this region.
             if total(&counts) >= MAX_IMAGES || self.check_region(&batch.repository).is_err() {
                 counts.uncounted += batch.images.len() as u64;
                 continue;

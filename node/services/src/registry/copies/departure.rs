@@ -1,4 +1,4 @@
-//! Finds the images that only one site has, and refuses to let that site go without force.
+//! Finds the images that only one site has, and blocks that site's departure unless forced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::registry::Registry;
 /// Most images that one check remembers, and so most that one round of a hand-over moves.
 const MAX_FOUND: usize = 50_000;
 
-/// Most images that an answer lists.
+/// The most images that a response lists.
 const MAX_LISTED: usize = 100;
 
 /// Most images that a refusal names.
@@ -82,7 +82,7 @@ impl Registry {
         Ok(Box::pin(self.check_departure(self.departing_node(site)?)).await?.report())
     }
 
-    /// Removes a site that was shut down. Without `force`, it has to answer and to have no last copy.
+    /// Removes a site that was shut down. Without `force`, it must respond and hold no last copy.
     pub async fn retire_site(
         &self,
         permit: &AdminPermit,
@@ -133,7 +133,7 @@ impl Registry {
         let (site, checked_by) = (self.mesh.name_of(&node), self.mesh.name());
         let summary = LastCopies { site, checked_by, reachable: true, ..LastCopies::default() };
         let (mut found, is_here) = (DepartureCheck { summary, images: Vec::new() }, node == self.store.meta().author());
-        // A site that is out already takes nothing more with it.
+        // A site that was already removed causes no further loss.
         if self.mesh.records().trust().lasting(&node).is_none()
             || (is_here && taken_out(&self.mesh.shown().await).is_some())
         {
@@ -213,10 +213,10 @@ impl Registry {
     }
 }
 
-/// The parts of a batch that no remaining site has, and that the departing site has or can't be asked for.
+/// Returns the parts of a batch that no remaining site has, and that the departing site has or can't be queried for.
 async fn parts_only_at(survey: &mut CopySurvey<'_>, batch: &ImageBatch, node: NodeKey) -> BTreeSet<Digest> {
     let is_leaving = node == survey.roster.me();
-    // If this site goes, the parts that are here are at stake. If it stays, the others are.
+    // If this site departs, the parts stored here are at risk. If it stays, the others are.
     let mut copies: BTreeMap<Digest, usize> =
         batch.parts().filter(|part| part.is_here == is_leaving).map(|part| (part.digest, 0)).collect();
     survey.add_copies(batch, &mut copies, 1).await;

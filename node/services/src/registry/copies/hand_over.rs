@@ -23,7 +23,7 @@ const ROUNDS: usize = 3;
 /// Most sites that may refuse an image before it is given up.
 const MAX_REFUSALS: usize = 4;
 
-/// Between two updates of the progress.
+/// The interval between progress updates.
 const UPDATE: Duration = Duration::from_millis(500);
 
 /// The parameters of a run.
@@ -91,12 +91,13 @@ struct HandOver<'a> {
     registry: &'a Registry,
     job: &'a JobHandle,
     source: NodeKey,
-    /// Sites that did not answer, and are not asked again.
+    /// Sites that did not respond, and are not contacted again.
     silent: BTreeSet<NodeKey>,
 }
 
 impl HandOver<'_> {
-    /// Offers an image to one site after another. Returns the name of the one that has it whole, or why none has.
+    /// Offers an image to one site after another. Returns the name of the site that has all of it, or the reason none
+    /// does.
     async fn image(&mut self, image: &EndangeredImage, (done, total): (u64, u64)) -> Result<String, String> {
         let (registry, repository) = (self.registry, image.repository.clone());
         let request =

@@ -14,11 +14,11 @@ use crate::mesh::hand_over::{HandOverOutcome, HandOverRequest};
 use crate::registry::Registry;
 use crate::registry::placement::ImageParts;
 
-/// How long the records of an image that was just pushed may take to arrive, and the time between two looks.
+/// The time allowed for the records of a just-pushed image to arrive, and the interval between checks.
 const RECORDS_ARRIVE: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Full speed, from the departing site first. Unlike a pull, it leaves the link to clients that wait.
+/// Fetches at full speed, from the departing site first. Unlike a pull, it yields the link to waiting clients.
 #[derive(Debug)]
 struct HandOverPace {
     source: NodeKey,
@@ -50,7 +50,8 @@ impl DownloadPace for HandOverPace {
 }
 
 impl Registry {
-    /// Makes an image whole here, if the request names a source, and says whether it is. `received` counts the bytes.
+    /// Completes an image here if the request names a source, and reports whether it is complete. `received` counts the
+    /// bytes.
     pub(in crate::registry) async fn receive_image(
         &self,
         request: HandOverRequest,

@@ -62,7 +62,7 @@ pub(super) struct ImageWalk {
     current: Option<(ScopeId, RepositoryName)>,
     /// The images of the current repository that are still to come, with their names.
     images: VecDeque<(Digest, String)>,
-    /// Its manifests that were no part of an image so far. At the end these are referrers whose subject is missing.
+    /// Its manifests that no image has included so far. At the end these are referrers whose subject is missing.
     unreached: BTreeSet<Digest>,
 }
 
@@ -124,17 +124,17 @@ impl ImageWalk {
     }
 }
 
-/// The questions of one walk to other sites.
+/// The queries to other sites during one walk.
 pub(super) struct CopySurvey<'a> {
     registry: &'a Registry,
     pub(super) roster: Arc<SiteRoster>,
-    /// The site that is about to go. With one, only the copies of sites that stay and may keep them count.
+    /// The departing site. If set, only the copies of sites that stay and may keep them count.
     departing: Option<NodeKey>,
     /// The other sites, the connected ones first.
     peers: Vec<NodeKey>,
-    /// Sites that did not answer, and are not asked again.
+    /// Sites that did not respond, and are not queried again.
     pub(super) offline: BTreeSet<NodeKey>,
-    /// Sites that have said that they are not leaving.
+    /// Sites that have confirmed that they are not leaving.
     staying: BTreeSet<NodeKey>,
 }
 
@@ -205,7 +205,7 @@ impl<'a> CopySurvey<'a> {
         likely
     }
 
-    /// Asks sites at the same time, and returns the parts that each has. One that does not answer is noted as offline.
+    /// Queries sites concurrently and returns the parts that each has. A site that does not respond is marked offline.
     pub(super) async fn ask(
         &mut self,
         scope: ScopeId,
@@ -235,8 +235,9 @@ impl<'a> CopySurvey<'a> {
         all
     }
 
-    /// Whether a site's copies outlast the departure. A site that is leaving gives no promise, not even one of no blobs;
-    /// and it says so before it asks others. So two sites that leave together never both rely on the other.
+    /// Whether a site's copies outlast the departure. A leaving site makes no promise, not even for an empty list of
+    /// blobs, and it starts to refuse before it queries others. So two sites that leave together never rely on each
+    /// other.
     async fn is_staying(&mut self, peer: NodeKey, batch: &ImageBatch) -> bool {
         if self.departing.is_none() || self.staying.contains(&peer) {
             return true;
@@ -251,7 +252,7 @@ impl<'a> CopySurvey<'a> {
     }
 }
 
-/// Those of the parts that a site has; `None` if it does not answer.
+/// Returns those of the parts that a site has; `None` if it does not respond.
 async fn parts_at(registry: &Registry, peer: NodeKey, scope: ScopeId, parts: &[Digest]) -> Option<Vec<Digest>> {
     let (member, mut held) = (registry.mesh.member()?, Vec::new());
     for some in parts.chunks(MAX_ASKED) {

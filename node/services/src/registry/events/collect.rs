@@ -26,19 +26,19 @@ const BUSY: Duration = Duration::from_millis(200);
 const IDLE: Duration = Duration::from_secs(1);
 const FAILED: Duration = Duration::from_secs(5);
 
-/// How often a cursor is stored that has moved past nothing of interest.
+/// The interval for storing a cursor that has only passed irrelevant events.
 const SAVE_EVERY: Duration = Duration::from_secs(30);
 
-/// How far back a new webhook's own record, and the audit entries since, are looked for.
+/// The distance searched back for a new webhook's own record, and for the audit entries since.
 const LOOK_BACK: u64 = 4096;
 
-/// How much earlier than its webhook a record may be dated. A site that joins late must not send a project's history.
+/// The most that a record may predate its webhook. A site that joins late must not send a project's history.
 const CLOCK_SLACK: Duration = Duration::from_secs(600);
 
-/// Another site's event of this age is part of a backlog, whose older records may follow within as long again.
+/// Another site's event of this age is part of a backlog, whose older records may follow within the same time again.
 const SETTLE: Duration = Duration::from_secs(2);
 
-/// A backlog is put in order once it has so many events, or was waited for so many times.
+/// A backlog is sorted once it has this many events, or after this many waits.
 const BACKLOG: (usize, u32) = (2000, 15);
 
 type Hooks = BTreeMap<(ScopeId, u32), Webhook>;
@@ -47,7 +47,7 @@ struct Collector<'a> {
     registry: &'a Registry,
     /// The clock of the queues: for the age of events and the pauses after failures.
     clock: Arc<dyn Clock>,
-    /// The version of the directory and the name of this site for which `hooks` holds.
+    /// The directory version and site name for which `hooks` is valid.
     basis: Option<(u64, String)>,
     /// The webhooks that this site sends.
     hooks: Hooks,
@@ -69,7 +69,7 @@ impl Registry {
         self.follow_webhooks_by(Arc::clone(&self.clock)).await;
     }
 
-    /// The same, with another clock for the age of events and the pauses after failures.
+    /// Like `follow_webhooks`, with another clock for the age of events and the pauses after failures.
     pub async fn follow_webhooks_by(&self, clock: Arc<dyn Clock>) {
         let (basis, hooks, allowed_networks, cursor, saved) = Default::default();
         let mut collector = Collector { registry: self, clock, basis, hooks, allowed_networks, cursor, saved };
@@ -97,7 +97,7 @@ impl Registry {
         }
     }
 
-    /// The next events. Sites send what another has missed newest first, so such a backlog is read to its end: else a
+    /// Reads the next events. Sites send missed records newest first, so such a backlog is read to its end; otherwise a
     /// receiver would deploy the oldest push last.
     async fn read_backlog(&self, cursor: EventCursor) -> Result<EventBatch, MetaError> {
         let (mut batch, mut seen, mut waits) = (Box::pin(self.read_events(cursor)).await?, 0, 0);
@@ -122,7 +122,7 @@ impl Registry {
         Ok(batch)
     }
 
-    /// The place of a webhook's latest record if that is recent, and else of the last record.
+    /// Returns the sequence number of a webhook's latest record if that is recent, and else of the last record.
     async fn place_of_webhook(&self, (scope, id): (ScopeId, u32)) -> Result<u64, MetaError> {
         const STEP: u64 = 128;
         let (last, key) = (self.last_place().await?, RecordKey::named(&id.to_string()));
@@ -141,7 +141,7 @@ impl Registry {
 }
 
 impl Collector<'_> {
-    /// Takes up the queues that were there when the node stopped.
+    /// Restores the queues that existed when the node stopped.
     async fn load(&mut self) -> Result<(), MetaError> {
         let (registry, mut queues) = (self.registry, Vec::new());
         self.saved.0 = registry.event_state(CURSOR).await?;
@@ -168,7 +168,7 @@ impl Collector<'_> {
     async fn round(&mut self) -> Result<bool, MetaError> {
         let Some(cursor) = self.cursor else { return self.follow_directory().await.map(|()| self.cursor.is_some()) };
         let batch = self.registry.read_backlog(cursor).await?;
-        // After the reading, so that each webhook which precedes these events has its queue.
+        // This follows the read, so that every webhook older than these events has its queue.
         self.follow_directory().await?;
         if self.cursor.is_none() {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! What people see of a webhook's queue, and test deliveries.
+//! The user-facing view of a webhook's queue, and test deliveries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::proxy::ReceiverUrl;
 use crate::registry::Registry;
 use crate::registry::configuration::networks;
 
-/// How long the answer to a change of a webhook waits for the address of its receiver.
+/// The time that the response to a webhook change waits for the receiver's address to resolve.
 const LOOK_UP: Duration = Duration::from_secs(2);
 
 const SWITCHED_OFF: &str = "the setting notification_enable is false";
@@ -28,19 +28,19 @@ const SWITCHED_OFF: &str = "the setting notification_enable is false";
 pub struct WebhookDelivery {
     /// Its number, which grows with each event of the webhook.
     pub number: u64,
-    /// What is delivered.
+    /// The delivered event.
     pub event: RegistryEvent,
     /// `Pending`, `Running`, `Success` or `Error`, as in Harbor.
     pub status: &'static str,
-    /// When it was queued.
+    /// The time it was queued.
     pub queued: Timestamp,
-    /// When it arrived or was given up.
+    /// The time it was delivered or abandoned.
     pub ended: Option<Timestamp>,
-    /// How often it was sent.
+    /// The number of attempts.
     pub attempts: u32,
     /// The latest attempts, each with its outcome.
     pub log: Vec<(Timestamp, String)>,
-    /// When it is sent again.
+    /// The time of the next attempt.
     pub next_attempt: Option<Timestamp>,
 }
 
@@ -64,16 +64,16 @@ impl WebhookDelivery {
     }
 }
 
-/// Why no test delivery was made.
+/// The reason that no test delivery was made.
 #[derive(Debug, thiserror::Error)]
 pub enum WebhookTestError {
-    /// The webhook, or all of them.
+    /// This webhook is disabled, or all are.
     #[error("the webhook is disabled, or the setting notification_enable is false")]
     Disabled,
-    /// The secrets and the network are those of the sending site.
+    /// Another site sends this webhook, and the test needs that site's secrets and network.
     #[error("the site {0} sends this webhook: test it there, with --site {0}")]
     Elsewhere(String),
-    /// Too many at once.
+    /// Too many tests are running.
     #[error("too many test deliveries are running: try again in a moment")]
     Busy,
 }
@@ -103,7 +103,7 @@ impl Registry {
         }
     }
 
-    /// How a webhook's deliveries stand at this site.
+    /// Returns the state of a webhook's deliveries at this site.
     pub(in crate::registry) async fn delivery_state(
         &self,
         scope: Option<ScopeId>,
@@ -138,7 +138,8 @@ impl Registry {
         Ok(WebhookDeliveryState { state: state.into(), sent_by, pending, dropped, message })
     }
 
-    /// The setting that keeps all events from a webhook, as far as this site can tell without connecting to it.
+    /// Returns the setting that blocks all of a webhook's events, as far as this site can tell without connecting to
+    /// it.
     pub(in crate::registry) async fn delivery_obstacle(&self, hook: &Webhook) -> Option<String> {
         if !self.directory.read(are_enabled) {
             return Some(SWITCHED_OFF.to_owned());
@@ -189,7 +190,7 @@ impl Registry {
         self.payload_of((permit.project().scope, hook), event).await
     }
 
-    /// Sends a made-up event at once, past the queue. If it arrives, the queue is tried again.
+    /// Sends a synthetic event at once, bypassing the queue. If it is delivered, the queue is retried.
     pub async fn test_webhook(
         &self,
         permit: &ProjectPermit,

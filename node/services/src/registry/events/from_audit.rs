@@ -1,4 +1,4 @@
-//! The events that only this site knows of: how they get into its audit log, and how they are read from it.
+//! Events local to this site: writing them to its audit log, and reading them back.
 
 use std::sync::Arc;
 
@@ -13,14 +13,14 @@ use crate::registry::{ManifestError, Registry};
 /// From this share of its quota on, each tagged push to a project causes a warning, as in Harbor.
 const WARNING_PERCENT: u128 = 85;
 
-/// An event that no record and no other entry of the audit log tells of.
+/// An event that no record and no other audit entry describes.
 #[derive(Debug)]
 pub(in crate::registry) struct NotedEvent {
     pub(in crate::registry) kind: RegistryEventType,
     pub(in crate::registry) project: ProjectName,
     pub(in crate::registry) image: Option<(RepositoryName, Digest)>,
     pub(in crate::registry) tags: Vec<String>,
-    /// A JSON object. Its `message` is shown to people.
+    /// A JSON object. Its `message` is shown to users.
     pub(in crate::registry) details: Value,
 }
 
@@ -36,7 +36,7 @@ impl NotedEvent {
 }
 
 impl Registry {
-    /// Notes an event, in the name of `by` or of the node. It never waits.
+    /// Logs an event on behalf of `by` or of the node. Never blocks.
     pub(in crate::registry) fn note_event(&self, event: NotedEvent, by: Option<&str>) {
         let NotedEvent { kind, project, image, tags, details } = event;
         let Some(scope) = self.directory.read(|book| book.project(&project).map(|found| found.scope)) else { return };
@@ -50,7 +50,7 @@ impl Registry {
         self.audit_sink().note(AuditDraft { act, told: AuditEvent { after: Some(after), ..told } });
     }
 
-    /// Notes that a push was refused for the project's quota, or has nearly used it up.
+    /// Logs that a push was rejected by the project's quota, or has nearly exhausted it.
     pub(in crate::registry) async fn note_quota(
         &self,
         image: (&RepositoryName, Digest),
@@ -75,7 +75,7 @@ impl Registry {
     }
 }
 
-/// The event that an entry tells of.
+/// Converts an audit entry to an event.
 pub(super) fn event_of(entry: &AuditEntry, site: &str) -> Option<RegistryEvent> {
     let told = &entry.told;
     let after = told.after.as_ref().filter(|_| told.outcome == AuditOutcome::Done)?;

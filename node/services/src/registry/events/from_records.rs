@@ -1,4 +1,4 @@
-//! The events that records tell of: pushes, deletes and verdicts, of any site.
+//! Events derived from records: pushes, deletes and verdicts of any site.
 
 use std::collections::BTreeSet;
 
@@ -16,10 +16,11 @@ use crate::registry::Registry;
 /// The most tags that the event of a deleted manifest names.
 const MAX_TAGS: usize = 32;
 
-/// How many places before a deleted manifest its tags are looked for. Places have gaps: a record takes several.
+/// The range of sequence numbers before a deleted manifest that is searched for its tags. The sequence has gaps, since
+/// a record takes several numbers.
 const TAGS_WITHIN: u64 = 256;
 
-/// What a record says, before it is an event.
+/// The change that a record describes, before it becomes an event.
 struct Change {
     kind: Type,
     repository: RepositoryName,
@@ -32,7 +33,7 @@ fn value_of(held: &StoredRecord) -> Option<Value> {
     Value::read(held.record.body()?.kind, held.value.as_deref()?).ok()
 }
 
-/// The tag of a record, and what it names since; `None` inside for a delete.
+/// Returns a record's tag and its new digest. The inner `None` means a delete.
 fn tag_of(held: &StoredRecord) -> Option<(RepositoryName, Tag, Option<Digest>)> {
     let (repository, tag) = held.record.body().filter(|body| body.kind == RecordKind::TAG)?.key.as_tag()?;
     let Value::Tagged(tagged) = value_of(held)? else { return None };
@@ -63,7 +64,8 @@ impl Registry {
         })
     }
 
-    /// The event that the record at this place tells of. `tagged` comes from [`tagged_in`] for the records around it.
+    /// Converts the record at this sequence number to an event. `tagged` comes from [`tagged_in`] for the records
+    /// around it.
     pub(super) async fn event_of_record(
         &self,
         (place, held): &(u64, StoredRecord),
@@ -79,7 +81,7 @@ impl Registry {
             _ => None,
         };
         let Some(Change { kind, repository, digest, tags, details }) = change else { return Ok(None) };
-        // What a revoked site wrote, or one without the right, must not start a deployment.
+        // A record of a revoked or unauthorized site must not start a deployment.
         let (meta, trust) = (self.store.meta(), self.store.meta().trust());
         let may = |action| trust.judge(record, action, Some(&project)).is_ok();
         let deletes = matches!(kind, Type::DeleteArtifact | Type::DeleteTag);
@@ -111,7 +113,7 @@ impl Registry {
         Ok(Some(Change { kind, repository, digest, tags: vec![tag.to_string()], details: json!({}) }))
     }
 
-    /// What a tag named before this record.
+    /// Returns the digest that a tag pointed to before this record.
     async fn named_before(&self, held: &StoredRecord) -> Result<Option<Digest>, MetaError> {
         let earlier = held.record.body().map(|body| body.prev.clone()).unwrap_or_default();
         Ok(self.store.meta().held_records(earlier).await?.iter().find_map(|held| tag_of(held)?.2))
@@ -128,7 +130,7 @@ impl Registry {
         let (kind, tags) = if held.record.value().is_none() || pushed.as_ref().is_some_and(|it| it.withdrawn) {
             (Type::DeleteArtifact, self.tags_deleted_with(place, &image).await?)
         } else if pushed.is_some_and(|it| it.subject.is_some())
-            // The record of the tag tells of a push with a tag.
+            // For a tagged push, the tag's record produces the event.
             || tagged.contains(&image)
             || !self.store.meta().tags_of(&image.0, &image.1, 1).await?.is_empty()
         {

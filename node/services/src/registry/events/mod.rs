@@ -38,16 +38,16 @@ pub(super) const EACH_SITE: &str = "*";
 /// Test deliveries that run at once.
 const TESTS: WorkLimits = WorkLimits { places: 8, places_each: 2, waiting: 0, waiting_each: 0 };
 
-/// Deliveries that run at once. Each has a socket. One party has room for all webhooks of a project.
+/// The limits on concurrent deliveries. Each has a socket. One tenant has enough slots for all webhooks of a project.
 const DELIVERIES: WorkLimits = WorkLimits { places: 256, places_each: 64, waiting: 1024, waiting_each: 256 };
 
-/// Why events could not be read.
+/// A failure to read events.
 #[derive(Debug, thiserror::Error)]
 pub enum EventError {
-    /// The caller's cursor.
+    /// The caller's cursor is invalid.
     #[error("this is no cursor of this site: use the cursor of an event that it sent, start or now")]
     Cursor,
-    /// The metadata.
+    /// A metadata store error.
     #[error(transparent)]
     Meta(#[from] MetaError),
 }
@@ -81,13 +81,13 @@ impl super::Registry {
         Ok(collected.into_iter().chain(self.event_state::<u64>(syslog::CURSOR).await?).min())
     }
 
-    /// A local value in JSON.
+    /// Reads a local value stored as JSON.
     async fn event_state<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<Option<T>, MetaError> {
         Ok(self.store.meta().local(name.to_owned()).await?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
     }
 }
 
-/// The name of a local value, and what it becomes.
+/// The name of a local value, and its new content.
 type LocalRow = (String, Option<Vec<u8>>);
 
 /// The write that stores a local value in JSON.

@@ -16,7 +16,7 @@ use crate::registry::governed::WebhookSecrets;
 /// The key of a scan's summary in Harbor's payloads.
 const REPORT_TYPE: &str = "application/vnd.security.vulnerability.report; version=1.1";
 
-/// What a payload says beside the event.
+/// The context that a payload carries besides the event.
 #[derive(Debug, Default)]
 struct Surroundings {
     /// The URL of this site.
@@ -27,7 +27,7 @@ struct Surroundings {
 }
 
 impl Registry {
-    /// Notes that the host in events is only the machine's name or address.
+    /// Records that the host in events is only the machine's name or address.
     pub fn note_guessed_host(&self, host: &str) {
         self.events.guessed_host.get_or_init(|| host.to_owned());
     }
@@ -105,7 +105,7 @@ fn seconds(event: &RegistryEvent) -> u64 {
     event.time.timestamp().map_or(0, Timestamp::as_secs)
 }
 
-/// The event in words.
+/// Formats the event as a sentence.
 fn sentence(event: &RegistryEvent) -> String {
     let what = match event.kind {
         Type::PushArtifact => "Pushed",

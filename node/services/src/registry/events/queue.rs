@@ -17,16 +17,16 @@ use wire::webhooks::RegistryEvent;
 use super::locked;
 use crate::registry::Registry;
 
-/// The most events that wait for one webhook, while so many wait at the whole site.
+/// Returns the most pending events for one webhook, given the number pending at the whole site.
 pub(super) const fn max_pending(at_site: u64) -> u64 {
-    // Receivers that work keep their short queues, whatever others have piled up.
+    // Working receivers keep their short queues, however much others have queued.
     if at_site < 1_000_000 { 100_000 } else { 1000 }
 }
 
 /// The finished deliveries that stay in the log.
 pub(super) const LOG_LENGTH: u64 = 200;
 
-/// How the names of heads begin.
+/// The name prefix of queue heads.
 pub(super) const HEADS: &str = "webhook-queue.";
 
 /// Deliveries that are removed in one transaction.
@@ -37,26 +37,26 @@ pub(super) struct QueueHead {
     pub(super) scope: ScopeId,
     pub(super) id: u32,
     pub(super) created: Timestamp,
-    /// Records up to this place, and entries of the audit log before this time, precede the webhook.
+    /// Records up to this sequence number, and audit entries before this time, precede the webhook.
     pub(super) since: (u64, Timestamp),
     /// The number of the last delivery.
     pub(super) last: u64,
-    /// Events that found the queue full.
+    /// The number of events dropped because the queue was full.
     pub(super) dropped: u64,
 }
 
-/// One event on its way.
+/// An event in a webhook's queue.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct QueuedEvent {
     pub(super) event: RegistryEvent,
     pub(super) queued: Timestamp,
     pub(super) attempts: u32,
-    /// Attempts in a row at which the receiver refused this very body.
+    /// Consecutive attempts in which the receiver rejected this particular body.
     pub(super) refusals: u32,
     /// The latest attempts, each with its outcome.
     pub(super) log: Vec<(Timestamp, String)>,
     pub(super) next_attempt: Option<Timestamp>,
-    /// Whether it arrived; `None` until it has, or is given up.
+    /// Whether it was delivered; `None` until it is delivered or abandoned.
     pub(super) delivered: Option<bool>,
 }
 
@@ -66,7 +66,7 @@ pub(super) struct WebhookQueue {
     head: Mutex<QueueHead>,
     /// The number of the last finished delivery.
     pub(super) finished: AtomicU64,
-    /// There is a new event, or a setting has changed.
+    /// Signals a new event or a changed setting.
     pub(super) wake: Notify,
     /// Ends the pause after a failure.
     pub(super) retry: Notify,

@@ -16,28 +16,28 @@ use crate::registry::Registry;
 /// Records, and entries of the audit log, that are read at once.
 const PAGE: usize = 256;
 
-/// One answer reads so many pages at most, and stops once it has so many events.
+/// The most pages read for one response, and the number of events at which it stops.
 const PAGES_FOR_ANSWER: usize = 64;
 const EVENTS_IN_ANSWER: usize = 500;
 
-/// What cursors are sealed for.
+/// The purpose string for sealing cursors.
 const CURSOR_PURPOSE: &str = "cursor of events";
 
-/// How far both sources were read.
+/// The read position in both sources.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct EventCursor {
     pub(super) records: u64,
     pub(super) audit: u64,
 }
 
-/// An event with its place.
+/// An event with its position.
 #[derive(Debug)]
 pub(super) struct FoundEvent {
     pub(super) event: RegistryEvent,
     pub(super) scope: ScopeId,
-    /// The place of its record; `None` for an entry of the audit log.
+    /// The sequence number of its record; `None` for an audit entry.
     pub(super) record: Option<u64>,
-    /// When its record was written.
+    /// The time its record was written.
     written: Option<HybridTime>,
     /// Whether it happened at this site.
     pub(super) is_own: bool,
@@ -75,7 +75,7 @@ struct SourcePage {
     purged: bool,
 }
 
-/// Which events a caller wants.
+/// A caller's event query.
 #[derive(Clone, Debug, Default)]
 pub struct EventQuery {
     /// A cursor, `start` or `now`.
@@ -86,7 +86,7 @@ pub struct EventQuery {
     pub types: Vec<RegistryEventType>,
 }
 
-/// The id of the event that the record or entry with this hash tells of.
+/// Derives an event's id from the hash of its record or entry.
 pub(super) fn event_id(hash: &str) -> String {
     blake3::hash(hash.as_bytes()).to_hex()[..32].to_owned()
 }
@@ -130,7 +130,7 @@ impl Registry {
         (*self.store.meta().commits().borrow(), self.upkeep.audit().last())
     }
 
-    /// Plain positions would show how much happens in other projects, and would be accepted by another site.
+    /// Seals a cursor. Plain positions would reveal the activity of other projects, and another site would accept them.
     fn seal_cursor(&self, cursor: EventCursor) -> String {
         let plain = [cursor.records.to_be_bytes(), cursor.audit.to_be_bytes()].concat();
         let sealed = self.store.meta().sealer().seal(&*self.entropy, CURSOR_PURPOSE, &plain);
@@ -145,14 +145,14 @@ impl Registry {
         Some(EventCursor { records: u64::from_be_bytes(records), audit: u64::from_be_bytes(audit) })
     }
 
-    /// The records after a place, each with its own.
+    /// Returns the records after a sequence number, each with its own.
     pub(super) async fn records_after(&self, after: u64, limit: usize) -> Result<Vec<(u64, StoredRecord)>, MetaError> {
         let meta = self.store.meta();
         let (records, last) = meta.kept(after, limit).await?;
         if last - after == records.len() as u64 {
             return Ok((after + 1..).zip(records).collect());
         }
-        // The places have gaps.
+        // The sequence has gaps.
         let (mut placed, mut place) = (Vec::new(), after);
         for held in records {
             place = meta.kept(place, 1).await?.1;
@@ -163,7 +163,7 @@ impl Registry {
 
     /// One page of each source, merged by time. Each source keeps its own order.
     pub(super) async fn read_events(&self, from: EventCursor) -> Result<EventBatch, MetaError> {
-        // The audit log first: then the push of every pull that it tells of is among the records.
+        // Read the audit log first, so that the records include the push of every pull in it.
         let mut audit = self.audit_page(from.audit).await;
         let mut records = self.record_page(from.records).await?;
         let (mut events, mut cursor) = (Vec::new(), from);

@@ -28,10 +28,10 @@ const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_sec
 /// The longest pause that a receiver can ask for.
 const LONGEST_ASKED: Duration = Duration::from_secs(3600);
 
-/// An event that fails at this age is given up.
+/// An event that fails at this age is abandoned.
 const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// An event is also given up after so many answers in a row which say that its body is the trouble.
+/// An event is also abandoned after this many consecutive responses that reject its body.
 const MAX_REFUSALS: u32 = 5;
 
 /// The attempts of one delivery that its log keeps.
@@ -40,14 +40,14 @@ const LOGGED_ATTEMPTS: usize = 10;
 /// The pause after the store failed.
 const STORE_PAUSE: Duration = Duration::from_secs(5);
 
-/// The pause of a webhook that found the line for deliveries full.
+/// The pause of a webhook that found the wait queue for delivery slots full.
 const CROWDED_PAUSE: Duration = Duration::from_secs(15);
 
-/// How one attempt ended.
+/// The result of one attempt.
 #[derive(Debug, Default)]
 pub(super) struct DeliveryAttempt {
     pub(super) is_delivered: bool,
-    /// For people. It has nothing of the answer but its status.
+    /// A message for users. It includes only the status of the response.
     pub(super) message: String,
     refuses_body: bool,
     asked_pause: Duration,
@@ -72,7 +72,7 @@ impl DeliveryAttempt {
     }
 
     fn unanswered(error: &UpstreamError) -> Self {
-        // The address is not named: it would tell a project's administrator what the site's resolver knows.
+        // The address is omitted: it would reveal the site's DNS results to a project's administrator.
         if let UpstreamError::Hostile { host, fault: UpstreamViolation::Address(_) } = error {
             return Self::failed(format!(
                 "{host} has no public address: a system administrator can allow its network with \
@@ -92,7 +92,7 @@ impl DeliveryAttempt {
 }
 
 impl QueuedEvent {
-    /// Takes in an attempt, and decides what follows.
+    /// Records an attempt and decides the next step.
     fn record(&mut self, attempt: DeliveryAttempt, now: Timestamp) {
         self.attempts = self.attempts.saturating_add(1);
         self.refusals = if attempt.refuses_body { self.refusals + 1 } else { 0 };
@@ -195,7 +195,7 @@ impl Registry {
         Ok(())
     }
 
-    /// A turn to send. `None` after a pause, when too many wait.
+    /// Acquires a delivery slot. Returns `None` after a pause if too many are waiting.
     async fn place_of_delivery(&self, queue: &WebhookQueue, client: &mut OpenClient) -> Option<WorkSlot> {
         let places = &self.events.deliveries;
         if places.load().1 > 0 {

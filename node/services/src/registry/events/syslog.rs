@@ -1,4 +1,5 @@
-//! Forwards this site's audit log to a syslog server (RFC 5424). State: the position of the last entry that it got.
+//! Forwards this site's audit log to a syslog server (RFC 5424). State: the position of the last entry that the server
+//! received.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -14,7 +15,7 @@ pub(super) const CURSOR: &str = "syslog-cursor";
 
 const SETTING: &str = "audit_log_forward_endpoint";
 
-/// Entries that are read at once, and so many times at most before they are confirmed.
+/// The entries read at once, and the most such reads before they are confirmed.
 const PAGE: usize = 512;
 const PAGES: usize = 16;
 
@@ -24,7 +25,7 @@ const CONFIRMED_AFTER: Duration = Duration::from_secs(1);
 /// The pause after a failure doubles from the first of these to the second.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 
-/// What rsyslog accepts by default, less the header. A longer entry is sent without its `before` and `after`.
+/// The default size limit of rsyslog, minus the header. A longer entry is sent without its `before` and `after`.
 const MAX_MESSAGE: usize = 7600;
 
 /// The facility "log audit", and the severities "warning" and "informational".
@@ -38,7 +39,7 @@ enum Transport {
     Udp,
 }
 
-/// Where a syslog server is.
+/// The address of a syslog server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::registry) struct SyslogEndpoint {
     transport: Transport,
@@ -61,7 +62,7 @@ impl SyslogEndpoint {
         Some(Self { transport, origin: format!("{scheme}://{address}{port}").parse().ok()? })
     }
 
-    /// An entry as it goes over this transport: a line for TCP, with its length for TLS (RFC 5425), bare for UDP.
+    /// Frames an entry for this transport: a line for TCP, length-prefixed for TLS (RFC 5425), bare for UDP.
     fn frame(&self, entry: &AuditEntry, host: &str) -> String {
         let severity = if entry.told.outcome == AuditOutcome::Done { SEVERITIES.1 } else { SEVERITIES.0 };
         let mut json = serde_json::json!(entry);

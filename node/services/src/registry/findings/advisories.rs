@@ -17,11 +17,11 @@ const MAX_DESCRIPTION: usize = 1024;
 const MAX_LINK: usize = 256;
 /// The most links of an advisory.
 const MAX_LINKS: usize = 3;
-/// The most reports that are read for one answer, and how long they are waited for.
+/// The most reports read for one response, and the time to wait for them.
 const MAX_REPORTS: usize = 8;
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Descriptions and links by project and id. A site of one project has no say in what another shows.
+/// Descriptions and links by project and id, so that a site of one project can't affect what another shows.
 #[derive(Debug, Default)]
 pub(super) struct Advisories(HashMap<(ScopeId, String), (String, Vec<String>)>);
 
@@ -32,7 +32,7 @@ impl Advisories {
         self.0.insert((scope, finding.id.clone()), (text[..text.floor_char_boundary(MAX_DESCRIPTION)].into(), links));
     }
 
-    /// Takes in a report: the wanted advisories in any case, and the others while there is room.
+    /// Caches a report's advisories: the wanted ones always, and the others while there is space.
     fn learn(&mut self, scope: ScopeId, report: &ScanReport, wanted: &HashSet<String>) {
         if self.0.len() >= MAX_KEPT {
             self.0.clear();
@@ -46,7 +46,7 @@ impl Advisories {
 }
 
 impl Registry {
-    /// Adds descriptions and links to findings, as far as their images' reports can be had in a short time.
+    /// Adds descriptions and links to findings whose images' reports can be fetched quickly.
     pub(super) async fn describe_findings(&self, items: &mut [(&JudgedImage, VulnerabilityItem)]) {
         let advisories = || self.findings.advisories.lock().unwrap_or_else(PoisonError::into_inner);
         let wanted: HashSet<String> = items.iter().map(|(_, item)| item.cve_id.clone()).collect();
@@ -67,7 +67,7 @@ impl Registry {
         }
     }
 
-    /// The full report of an image, if it can be had in time.
+    /// Returns an image's full report, if it is available before the deadline.
     pub(super) async fn report_of(&self, image: &JudgedImage, deadline: Duration) -> Option<ScanReport> {
         let scope = image.project.scope;
         let verdicts = self.verdicts_of(scope, &image.repository, &image.digest).await.ok()?;

@@ -18,9 +18,9 @@ use crate::directory::USER_ADMIN;
 use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb, rights};
 use crate::registry::{InternalFault, Registry, ShelfError};
 
-/// To ask for an export.
+/// The permission to request an export.
 pub const EXPORT_FINDINGS: Permission = Permission::new(Resource::ExportCve, Verb::Create);
-/// To download it.
+/// The permission to download an export.
 pub const READ_EXPORT: Permission = Permission::new(Resource::ExportCve, Verb::Read);
 
 /// The most exports of one account and of all, and how long they are remembered.
@@ -49,7 +49,7 @@ const COLUMNS: [&str; 10] = [
     "Scanner",
 ];
 
-/// Why there is no export.
+/// The failure of an export.
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
     /// The caller has none with this id.
@@ -85,10 +85,11 @@ fn listed(criterion: Option<&String>) -> Vec<&str> {
     parts.map(str::trim).filter(|part| !part.is_empty()).collect()
 }
 
-/// A cell that spreadsheets show as text, also if it looks like a formula. Package names come from images.
+/// Escapes a cell so that spreadsheets show it as text, even if it looks like a formula. Package names come from
+/// images.
 fn cell(text: &str) -> String {
     let is_formula = text.trim_start().starts_with(['=', '+', '-', '@']) || text.starts_with(['\t', '\r']);
-    // Where `;` separates cells, a formula could begin in the middle of ours.
+    // If `;` separates cells, a formula could begin in the middle of ours.
     let text = text.replace([';', '\t', '\r', '\n'], " ");
     if is_formula { format!("'{text}") } else { text }
 }
@@ -122,7 +123,7 @@ impl Registry {
         exports
     }
 
-    /// Notes a request for an export, and returns its id.
+    /// Records an export request and returns its id.
     ///
     /// # Errors
     /// [`ExportError::Criteria`].
@@ -134,7 +135,7 @@ impl Registry {
         {
             return Err(ExportError::Criteria);
         }
-        // A counter would tell how many exports others have made.
+        // A counter would reveal how many exports others have made.
         let mut random = [0; 4];
         self.entropy.fill(&mut random);
         let (id, owner, made) = (i64::from(u32::from_be_bytes(random) >> 1).max(1), permit.holder(), self.now());
@@ -163,7 +164,7 @@ impl Registry {
             export.owner != owner || own <= MAX_EACH
         });
         if exports.len() > MAX_ALL {
-            // The party with the most gives way: one account can have many robots.
+            // Evict from the tenant with the most exports, since one account can have many robots.
             let mut counts = HashMap::<Party, usize>::new();
             exports.iter().for_each(|export| *counts.entry(export.party).or_default() += 1);
             let oldest_of_most = (0..exports.len()).max_by_key(|at| counts.get(&exports[*at].party));
@@ -231,7 +232,7 @@ impl Registry {
         for (at, (image, scanner, mut written)) in incomplete.into_iter().enumerate() {
             let report = if at < MAX_REPORTS { self.report_of(image, deadline).await } else { None };
             let Some(report) = report else {
-                // A file that is silent about them would pass for complete.
+                // A file that did not mention them would appear complete.
                 let note = format!("{} more findings are not listed", image.verdict.unlisted());
                 sheet.add(image, ["", &note, "", "", "", ""], 0, &scanner)?;
                 continue;
@@ -262,7 +263,7 @@ impl Registry {
         if !is_labelled || !(repositories.is_empty() || is_met(&repositories, image.repository.path())) {
             return Ok(false);
         }
-        // `**` also takes what has no tag.
+        // `**` also matches untagged images.
         if tags.is_empty() || is_met(&tags, "") {
             return Ok(true);
         }

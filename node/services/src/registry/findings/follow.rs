@@ -1,6 +1,6 @@
-//! Keeps the index in step with the records. State: the index, and how far the records were read.
+//! Keeps the index in sync with the records. State: the index, and the read cursor in the records.
 //!
-//! There is no task for this: each search first catches up. It may be cancelled at any point, and the next one goes on.
+//! There is no task for this: each search first catches up. It may be cancelled at any point, and the next one resumes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub(super) struct Follower {
     index: FindingIndex,
     /// The last record that was read, in the order of arrival.
     place: u64,
-    /// The trust by which the verdicts were read.
+    /// The trust state under which the verdicts were read.
     trust: Option<Arc<MeshTrust>>,
     /// Images whose verdict has to be read.
     changed: BTreeSet<ImageKey>,
@@ -69,7 +69,7 @@ impl Follower {
         self.touched.extend(repository.map(|name| (scope, name)));
     }
 
-    /// Records of any project may have become void or valid.
+    /// Marks all images as changed, because records of any project may have become void or valid.
     fn doubt_all(&mut self) {
         for (scope, repositories) in &self.index.projects {
             for (name, images) in repositories {
@@ -117,7 +117,7 @@ impl Registry {
         while let Some(key) = follower.changed.first().cloned() {
             let (scope, repository, digest) = &key;
             let place = self.place_of_image(repository, digest).await?;
-            // The verdicts of deleted images take no room. Caches change without records, so theirs are all kept.
+            // The verdicts of deleted images are dropped. Caches change without records, so theirs are all kept.
             let is_wanted = place.is_some() || self.mirror.place(repository).is_some();
             let verdicts = if is_wanted { self.verdicts_of(*scope, repository, digest).await? } else { Vec::new() };
             let heads =
@@ -132,7 +132,7 @@ impl Registry {
         Ok(MutexGuard::map(guard, |follower| &mut follower.index))
     }
 
-    /// Where a pushed image stands; `None` if there is no such image.
+    /// Returns a pushed image's position in its repository; `None` if there is no such image.
     async fn place_of_image(&self, name: &RepositoryName, digest: &Digest) -> Result<Option<ImagePlace>, MetaError> {
         let meta = self.store.meta();
         if meta.artifact(name, &Reference::Digest(*digest)).await?.is_none() {

@@ -13,11 +13,11 @@ use protocol::{Digest, RepositoryName};
 const MAX_ROWS: usize = 2_000_000;
 /// The last quarter of the rows is for projects that have fewer than this.
 const SHARE_OF_ROWS: usize = 50_000;
-/// The most bytes of texts, each with what its entries in the tables take.
+/// The most bytes of text, including each text's table overhead.
 const MAX_TEXT: usize = 64 << 20;
 const TEXT_OVERHEAD: usize = 64;
 
-/// A text, by its place in [`Texts`].
+/// A text's index in [`Texts`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct TextId(pub(super) u32);
 
@@ -64,7 +64,7 @@ pub(super) struct FindingRow {
     pub(super) is_fixable: bool,
 }
 
-/// What is kept of a verdict.
+/// The indexed data of a verdict.
 #[derive(Debug)]
 pub(super) struct IndexedVerdict {
     pub(super) rows: Box<[FindingRow]>,
@@ -82,7 +82,7 @@ impl IndexedVerdict {
     }
 }
 
-/// Where an image stands in its repository.
+/// An image's position in its repository.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ImagePlace {
     /// Some of the indexes that name it.
@@ -91,7 +91,7 @@ pub(super) struct ImagePlace {
     pub(super) stands_alone: bool,
 }
 
-/// An image of which a verdict record was seen, whether that counts or not.
+/// An image with a verdict record, valid or not.
 #[derive(Debug, Default)]
 pub(super) struct IndexedImage {
     pub(super) verdict: Option<Arc<IndexedVerdict>>,
@@ -101,7 +101,7 @@ pub(super) struct IndexedImage {
 
 pub(super) type ImagesOfProject = BTreeMap<RepositoryName, BTreeMap<Digest, IndexedImage>>;
 
-/// See the module.
+/// The in-memory index of all findings.
 #[derive(Debug, Default)]
 pub(super) struct FindingIndex {
     pub(super) projects: BTreeMap<ScopeId, ImagesOfProject>,
@@ -113,7 +113,7 @@ pub(super) struct FindingIndex {
 }
 
 impl FindingIndex {
-    /// Sets what is known of an image.
+    /// Sets an image's verdict and position.
     pub(super) fn set(
         &mut self,
         (scope, repository, digest): (ScopeId, &RepositoryName, Digest),
@@ -153,7 +153,7 @@ impl FindingIndex {
         image.verdict = Some(Arc::new(indexed));
     }
 
-    /// Whether it is better built anew: so much was replaced that many texts may be unused.
+    /// Whether the index should be rebuilt, because so much was replaced that many texts may be unused.
     pub(super) const fn is_worn(&self) -> bool {
         self.texts.bytes > MAX_TEXT / 2 && self.dropped > self.rows
     }

@@ -1,5 +1,5 @@
-//! What scans found, as people ask for it: for one artifact (`overview`, `reports`), and across images (`index`, `search`,
-//! `summary`, `export`). All of it is read from verdict records, so every site of a project gives the same answers.
+//! Queries of scan findings: for one artifact (`overview`, `reports`), and across images (`index`, `search`, `summary`,
+//! `export`). Everything is read from verdict records, so every site of a project returns the same results.
 
 mod advisories;
 mod export;
@@ -26,9 +26,9 @@ pub use overview::{ArtifactScans, OverviewParts};
 pub use search::{FindingKey, FindingQuery, FindingScope, ImageChoice, READ_FINDINGS, TextTest};
 pub use summary::SummaryParts;
 
-/// The most manifests below one index that are looked at.
+/// The most manifests examined below one index.
 const MAX_BELOW: usize = 2048;
-/// How long the full reports of an artifact or of an export are waited for.
+/// The time to wait for the full reports of an artifact or an export.
 const REPORT_WAIT: Duration = Duration::from_secs(10);
 
 /// The state of this module in one registry.
@@ -40,7 +40,8 @@ pub(super) struct FindingsState {
 }
 
 impl Registry {
-    /// The report behind a verdict, if it can be had before a time of the monotonic clock. It may be at another site.
+    /// Returns a verdict's report if it is available before a deadline on the monotonic clock. It may be at another
+    /// site.
     async fn report_until(
         &self,
         (scope, repository): (ScopeId, &RepositoryName),
@@ -52,12 +53,12 @@ impl Registry {
             report = Box::pin(self.full_report(scope, &repository, verdict)) => return report,
             () = self.clock.sleep(left) => {}
         }
-        // The wait that was cut off had given up the place of the list.
+        // The interrupted wait had released the list query's slot.
         let _ = ground::workers::aside::wait_aside(std::future::ready(())).await;
         None
     }
 
-    /// The manifests that are no indexes among a manifest and all that it names. Nothing is fetched.
+    /// Returns the non-index manifests among a manifest and its descendants. Nothing is fetched.
     async fn leaves(&self, repository: &RepositoryName, top: &Digest) -> Result<Vec<Digest>, ShelfError> {
         let (mut open, mut seen, mut leaves) = (vec![*top], HashSet::from([*top]), Vec::new());
         while let Some(digest) = open.pop() {

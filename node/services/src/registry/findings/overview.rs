@@ -19,7 +19,7 @@ use crate::registry::security::content::{ContentClass, why_unscannable};
 use crate::registry::security::verdicts::SiteVerdict;
 use crate::registry::{Artifact, InternalFault, Registry, ShelfError};
 
-/// The most images that are looked at for one answer. Further artifacts are shown as not scanned.
+/// The most images examined for one response. Further artifacts are shown as not scanned.
 const MAX_IMAGES: usize = 4096;
 /// The annotation of an SBOM that a site made.
 pub(super) const MADE_BY: &str = "dev.portolan.scanner";
@@ -30,25 +30,25 @@ const NOT_SCANNED: &str = "Not Scanned";
 /// The most reasons that are given for one artifact.
 const MAX_GAPS: usize = 16;
 
-/// Which overviews are wanted.
+/// The requested overviews.
 #[derive(Clone, Copy, Debug)]
 pub struct OverviewParts {
-    /// That of the vulnerabilities.
+    /// Whether to include the vulnerability overview.
     pub scan: bool,
-    /// That of the SBOM.
+    /// Whether to include the SBOM overview.
     pub sbom: bool,
 }
 
 /// The overviews of an artifact. Each is absent if there never was such a scan.
 #[derive(Clone, Debug, Default)]
 pub struct ArtifactScans {
-    /// That of the vulnerabilities.
+    /// The vulnerability overview.
     pub scan: Option<NativeReportSummary>,
-    /// That of the SBOM.
+    /// The SBOM overview.
     pub sbom: Option<SbomOverview>,
 }
 
-/// What is known of one image.
+/// The scan state of one image.
 pub(super) struct ImageScan {
     pub(super) digest: Digest,
     pub(super) verdict: Option<SiteVerdict>,
@@ -61,7 +61,7 @@ pub(super) struct ImageScan {
     is_uncached: bool,
 }
 
-/// How far one image or several are, and since and until when.
+/// The scan phase of one or more images, with start and end times.
 #[derive(Clone, Copy)]
 struct Progress {
     phase: ScanPhase,
@@ -72,7 +72,7 @@ struct Progress {
 }
 
 impl Progress {
-    /// Of one image: its scan at this site, unless that ended before the result was made.
+    /// Returns one image's progress: its scan at this site, unless that ended before the result was made.
     fn of(state: Option<&ScanState>, result: Option<Timestamp>) -> Option<Self> {
         let state = state.filter(|state| state.ended.zip(result).is_none_or(|(ended, result)| ended > result));
         let done = result.map(|at| (ScanPhase::Success, at, Some(at)));
@@ -80,7 +80,7 @@ impl Progress {
         Some(Self { phase, started, ended, is_partial: false })
     }
 
-    /// Of all images of an artifact; `each` is in their order.
+    /// Merges the progress of all images of an artifact; `each` is in their order.
     fn of_all(images: &[ImageScan], each: &[Option<Self>]) -> Option<Self> {
         let is_partial = images.iter().zip(each).any(|(image, progress)| progress.is_none() && !image.is_uncached);
         each.iter().flatten().copied().reduce(Self::and).map(|all| Self { is_partial, ..all })
@@ -91,7 +91,7 @@ impl Progress {
         if self.is_partial && self.phase == ScanPhase::Success { NOT_SCANNED } else { self.phase.as_str() }.into()
     }
 
-    /// Of two images. A failure is not hidden by the other's success.
+    /// Merges the progress of two images. One's success does not hide the other's failure.
     fn and(self, other: Self) -> Self {
         let phases = [ScanPhase::Running, ScanPhase::Pending, ScanPhase::Error, ScanPhase::Stopped];
         let phase = phases.into_iter().find(|phase| [self.phase, other.phase].contains(phase));
@@ -111,8 +111,8 @@ pub(super) fn scanner_of(verdict: &ScanVerdict) -> Scanner {
     Scanner { name: verdict.scanner.clone(), vendor: vendor.into(), version: verdict.scanner_version.clone() }
 }
 
-/// The findings by severity: all, and those with a fix. What several images share counts once. Omitted findings can't be
-/// compared, so the most that one image has are counted.
+/// Counts the findings by severity: all, and those with a fix. A finding shared by several images counts once. Omitted
+/// findings can't be compared, so the highest count of any one image is used.
 pub(super) fn merged_counts(verdicts: &[&ScanVerdict]) -> BTreeMap<Severity, (i64, i64)> {
     let (mut seen, mut groups, mut omitted) = (HashSet::new(), BTreeMap::<_, i64>::new(), BTreeMap::<_, u32>::new());
     for verdict in verdicts {
@@ -132,7 +132,7 @@ pub(super) fn merged_counts(verdicts: &[&ScanVerdict]) -> BTreeMap<Severity, (i6
     counts
 }
 
-/// The parts of an artifact that were not judged: the gaps of its verdicts, and the images that have none.
+/// Returns the parts of an artifact that were not evaluated: the gaps of its verdicts, and the images without one.
 pub(super) fn merged_gaps(images: &[ImageScan]) -> Vec<ScanGap> {
     let missing = images.iter().filter(|image| image.verdict.is_none() && !image.is_uncached).count();
     let missing = (missing > 0 && images.len() > 1)
@@ -179,7 +179,7 @@ fn scan_overview(artifact: &Digest, images: &[ImageScan], names_site: bool) -> O
 }
 
 impl Registry {
-    /// The overviews of artifacts that the permit has shown, in their order.
+    /// Returns the overviews of artifacts that were listed under this permit, in their order.
     pub async fn scan_overviews(
         &self,
         permit: &ProjectPermit,
@@ -204,7 +204,7 @@ impl Registry {
         Ok(all)
     }
 
-    /// The images that an artifact stands for, and the number of manifests that were looked at.
+    /// Returns an artifact's images, and the number of manifests examined.
     pub(super) async fn image_scans(
         &self,
         scope: ScopeId,

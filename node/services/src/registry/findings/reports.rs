@@ -19,7 +19,7 @@ use crate::registry::{InternalFault, Registry, ShelfError};
 
 /// The most full reports that are read for an index. Its other images are shown from their verdicts.
 const MAX_REPORTS: usize = 16;
-/// The most findings of an answer.
+/// The most findings in one response.
 const MAX_FINDINGS: usize = 20_000;
 /// The artifact type of an SBOM that Harbor made.
 const HARBOR_SBOM: &str = "application/vnd.goharbor.harbor.sbom.v1";
@@ -32,8 +32,8 @@ fn sbom_layer(manifest: &Manifest) -> Option<(Digest, u64)> {
 }
 
 impl Registry {
-    /// Harbor's report about an image, or about all images of an index; `None` if none has a verdict. Findings that only
-    /// a full report lists, which can't be had, are counted in `unlisted`.
+    /// Returns Harbor's report for an image, or for all images of an index; `None` if none has a verdict. Findings that
+    /// only an unavailable full report lists are counted in `unlisted`.
     ///
     /// # Errors
     /// [`ShelfError::UnknownArtifact`].

@@ -18,13 +18,13 @@ use crate::policy::{Permission, ProjectPermit, Resource, Sight, SystemPermit, Ve
 use crate::registry::artifacts::LIST_TAGS;
 use crate::registry::{InternalFault, Registry, ShelfError};
 
-/// To see what was found in the images of a repository. Harbor asks the same for the report of one image.
+/// The permission to read the findings of a repository's images. Harbor requires the same for one image's report.
 pub const READ_FINDINGS: Permission = Permission::new(Resource::ArtifactAddition, Verb::Read);
 
 /// The most tags that are read of one manifest.
 const MAX_TAGS: usize = 100;
 
-/// Whether a text is wanted.
+/// A predicate on a text.
 pub type TextTest<'a> = Box<dyn Fn(&str) -> bool + Send + Sync + 'a>;
 
 /// The images whose findings a caller may see.
@@ -36,18 +36,18 @@ pub struct FindingScope {
     tags: VisibleRepositories,
 }
 
-/// Which of those images are wanted.
+/// A filter on the images in scope.
 #[derive(Default)]
 pub struct ImageChoice<'a> {
     /// The id of their project.
     pub project: Option<u32>,
     /// The full name of their repository.
     pub repository: Option<TextTest<'a>>,
-    /// Tags or digests that all name them, or an index above them.
+    /// Tags or digests that must all name the image, or an index above it.
     pub references: Vec<Reference>,
 }
 
-/// What findings can be sorted by.
+/// A sort key for findings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each is named as what it is")]
 pub enum FindingKey {
@@ -59,7 +59,7 @@ pub enum FindingKey {
     FirstSeen,
 }
 
-/// Which findings are wanted, and in what order.
+/// A filter and sort order for findings.
 #[derive(Default)]
 pub struct FindingQuery<'a> {
     /// Their images.
@@ -74,7 +74,7 @@ pub struct FindingQuery<'a> {
     pub score: Option<(u8, u8)>,
     /// Whether they have a fix.
     pub fixable: Option<bool>,
-    /// Keys, each with whether the greatest comes first. After these, the worst come first.
+    /// Sort keys, each with whether it is descending. Ties are sorted worst first.
     pub order: Vec<(FindingKey, bool)>,
 }
 
@@ -104,7 +104,7 @@ impl FindingScope {
     }
 }
 
-/// A test that is made once for each text.
+/// Memoizes a predicate, so that it runs once per text.
 fn remembered<'a>(test: Option<&'a TextTest<'_>>, texts: &'a Texts) -> impl FnMut(TextId) -> bool + 'a {
     let mut known = vec![None; if test.is_some() { texts.len() } else { 0 }];
     move |id| match (test, known.get_mut(id.0 as usize)) {
@@ -113,7 +113,7 @@ fn remembered<'a>(test: Option<&'a TextTest<'_>>, texts: &'a Texts) -> impl FnMu
     }
 }
 
-/// The findings of these images that a query wants, image by image.
+/// Returns the findings of these images that match a query, image by image.
 pub(super) fn matches<'a>(images: &'a [JudgedImage], texts: &Texts, query: &FindingQuery<'_>) -> Vec<Match<'a>> {
     let (mut id, mut package) = (remembered(query.id.as_ref(), texts), remembered(query.package.as_ref(), texts));
     let severities = Severity::ALL.map(|one| query.severities.as_ref().is_none_or(|wanted| wanted.contains(&one)));
@@ -134,7 +134,7 @@ pub(super) fn matches<'a>(images: &'a [JudgedImage], texts: &Texts, query: &Find
     found
 }
 
-/// A part of the matches in the query's order. Only that part is sorted.
+/// Returns a range of the matches in the query's order. Only that range is sorted.
 fn ordered<'m, 'a>(
     found: &'m mut [Match<'a>],
     (images, texts): (&[JudgedImage], &Texts),
@@ -184,12 +184,12 @@ pub(super) fn item(image: &JudgedImage, row: &FindingRow, texts: &Texts) -> Vuln
     }
 }
 
-/// By repository: for each reference, the images that it stands for.
+/// For each repository, the images that each reference resolves to.
 pub(super) type NamedImages = HashMap<RepositoryName, Vec<HashSet<Digest>>>;
 
 type IndexedRepository<'a> = (&'a Arc<ProjectEntry>, &'a RepositoryName, &'a BTreeMap<Digest, IndexedImage>);
 
-/// The repositories with verdicts that the caller may see and wants.
+/// Returns the repositories with verdicts that are visible to the caller and match the filter.
 fn chosen_repositories<'a>(
     index: &'a FindingIndex,
     scope: &'a FindingScope,
@@ -233,7 +233,7 @@ impl Registry {
         FindingScope { projects: vec![Arc::clone(permit.project())], repositories: all.clone(), tags: all }
     }
 
-    /// A part of the findings that a query wants: so many are skipped, and at most so many shown.
+    /// Returns the findings that match a query. `part` is the offset and the limit.
     pub async fn findings(
         &self,
         scope: &FindingScope,
@@ -261,8 +261,8 @@ impl Registry {
         Ok(CountedPage { items: shown.into_iter().map(|(_, item)| item).collect(), total })
     }
 
-    /// The images that the references of a choice stand for; `None` if it has none. That parses manifests, so it is done
-    /// without the index, which every search needs.
+    /// Resolves a filter's references to images; `None` if it has none. This parses manifests, so it runs without
+    /// holding the index, which every search needs.
     pub(super) async fn images_named_by(
         &self,
         scope: &FindingScope,
@@ -285,7 +285,7 @@ impl Registry {
         Ok(Some(named))
     }
 
-    /// The live images with a verdict that the caller may see and wants.
+    /// Returns the live images with a verdict that are visible to the caller and match the filter.
     pub(super) async fn judged_images(
         &self,
         index: &FindingIndex,
@@ -317,7 +317,7 @@ impl Registry {
         judged
     }
 
-    /// For each reference, the images that it stands for in a repository; `None` if one of them names nothing.
+    /// Resolves each reference to its images in a repository; `None` if one of them names nothing.
     async fn named_images(
         &self,
         name: &RepositoryName,

@@ -1,4 +1,4 @@
-//! The findings of many images, counted, with the worst of them.
+//! Counts the findings of many images, and lists the worst.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -14,10 +14,10 @@ use super::index::{FindingRow, Texts};
 use super::search::{FindingScope, ImageChoice, JudgedImage, item};
 use crate::registry::{InternalFault, Registry, ShelfError, shelf};
 
-/// How many of the worst vulnerabilities and images are named, as in Harbor.
+/// The number of worst vulnerabilities and images listed, as in Harbor.
 const WORST: usize = 5;
 
-/// What a summary is to have beside its counts.
+/// The optional parts of a summary.
 #[derive(Clone, Copy, Debug)]
 pub struct SummaryParts {
     /// The worst vulnerabilities.
@@ -105,7 +105,7 @@ impl Registry {
         })
     }
 
-    /// The artifacts that stand for themselves in the chosen repositories, scanned or not.
+    /// Counts the top-level artifacts in the chosen repositories, scanned or not.
     async fn count_artifacts(&self, scope: &FindingScope, choice: &ImageChoice<'_>) -> Result<u64, ShelfError> {
         let projects = scope.projects.iter().filter(|one| choice.project.is_none_or(|id| id == one.settings.id));
         let projects: Vec<_> = projects.collect();

@@ -1,4 +1,4 @@
-//! Exceptions from the gates of a project. Each names what it is for, a reason and an end.
+//! Exceptions from the gates of a project. Each has a target, a reason and an expiry.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::directory::{DirectoryError, DirectorySnapshot, Wording, stored_by_id}
 use crate::policy::Resource;
 use crate::registry::Registry;
 
-/// How far ahead an exception may end.
+/// The furthest in the future that an exception may expire.
 const LONGEST: Duration = Duration::from_secs(400 * 86_400);
 
 /// Exceptions.

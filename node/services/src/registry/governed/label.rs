@@ -16,7 +16,7 @@ use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, Stored
 use crate::policy::Resource;
 use crate::registry::Registry;
 
-/// From how many manifests a deleted label is removed in one transaction.
+/// The number of manifests from which a deleted label is removed in one transaction.
 const BATCH: usize = 500;
 
 /// Labels.
@@ -126,8 +126,8 @@ impl GovernedResource for LabelKind {
     }
 }
 
-/// Why a label must keep its name. Rules select by it: without it, or with another label under that name, they would
-/// send, drop or delete the images that have it.
+/// Returns the reason a label must keep its name. Rules select by name: without the label, or with another one under
+/// that name, they would send, drop or delete the images that have it.
 fn why_needed(book: &DirectorySnapshot, scope: Option<ScopeId>, label: &Label) -> Option<String> {
     let name = &label.name;
     let in_scope = |scope: Option<ScopeId>| {

@@ -1,4 +1,4 @@
-//! LDAP directories and Active Directory. `auth::ldap` asks them.
+//! LDAP directories and Active Directory. `auth::ldap` queries them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -91,7 +91,7 @@ pub use webhook::WebhookChange;
 pub(super) use webhook::WebhookSecrets;
 pub(super) use workload_trust::MAX_KEY_SET;
 
-/// Does something for each kind, with its types.
+/// A visitor that is called with the type of each kind.
 pub trait KindVisitor {
     /// Called once for each kind.
     fn visit<K: GovernedResource>(&mut self);
@@ -109,18 +109,18 @@ pub trait GovernedResource: Sized + 'static {
     /// Whether an update that changes nothing is written and audited all the same. An update of the secret alone never
     /// writes a record.
     const WRITES_UNCHANGED: bool = true;
-    /// Whether a delete answers with the item.
+    /// Whether the response to a delete contains the item.
     const ANSWERS_DELETE: bool = false;
-    /// Why only system administrators change the items of a project, if that is so.
+    /// The reason that only system administrators may change a project's items, if that is so.
     const ADMINISTRATORS_ONLY: Option<&'static str> = None;
 
-    /// What is stored. Other sites and the audit log see all of it.
+    /// The stored item. Other sites and the audit log see all of it.
     type Item: StoredItem;
     /// The body that creates an item.
     type Create: DeserializeOwned + JsonSchema + Into<Self::Change> + Send;
     /// The body that updates an item.
     type Update: DeserializeOwned + JsonSchema + Into<Self::Change> + Send;
-    /// What either body asks for. Usually the three are one type.
+    /// The change that either body requests. Usually the three are one type.
     type Change: Send + Sync;
     /// An item as the API shows it.
     type Answer: Serialize + JsonSchema + Send;
@@ -131,7 +131,7 @@ pub trait GovernedResource: Sized + 'static {
     /// [`DirectoryError::Invalid`] with the rule that is broken.
     fn apply(change: &Self::Change, item: &mut Self::Item) -> Result<(), DirectoryError>;
 
-    /// Checks an item against other things, the caller and the time, in the transaction that saves it.
+    /// Validates an item against other items, the caller and the time, in the transaction that saves it.
     ///
     /// # Errors
     /// [`DirectoryError`] with the rule that is broken.
@@ -139,10 +139,10 @@ pub trait GovernedResource: Sized + 'static {
         Ok(())
     }
 
-    /// Why an item can't be deleted now; `None` if it can.
+    /// Returns the reason an item can't be deleted now; `None` if it can.
     fn in_use(book: &DirectorySnapshot, item: &Self::Item) -> Option<String>;
 
-    /// The answer for an item. `project` is the id of the project it is listed in.
+    /// Builds the API response for an item. `project` is the id of the project it is listed in.
     fn show(
         registry: &Registry,
         item: &Self::Item,
@@ -188,7 +188,7 @@ pub trait GovernedResource: Sized + 'static {
         ready(())
     }
 
-    /// Writes what follows for other things when the item's record is written, in the same transaction.
+    /// Writes dependent changes when the item's record is written, in the same transaction.
     fn with_record(
         _draft: &mut DirectoryDraft<'_>,
         _old: Option<&Self::Item>,
@@ -197,7 +197,7 @@ pub trait GovernedResource: Sized + 'static {
         Ok(())
     }
 
-    /// Writes what a request asks for beside the item, in the same transaction. Returns whether it wrote a record.
+    /// Writes a request's changes besides the item, in the same transaction. Returns whether it wrote a record.
     fn with_save(
         _draft: &mut DirectoryDraft<'_>,
         _change: &Self::Change,
@@ -216,13 +216,14 @@ pub trait GovernedResource: Sized + 'static {
         ready(Ok(()))
     }
 
-    /// Deletes what belongs to an item, in the same transaction.
+    /// Deletes an item's dependent data, in the same transaction.
     fn with_delete(_draft: &mut DirectoryDraft<'_>, _item: &Self::Item) {}
 
     /// Runs after this node has created, updated or deleted an item.
     fn after_change(_registry: &Registry, _id: u32) {}
 
-    /// Why a saved item will not have its effect, for the `Warning` of the answer. `project` is the scope of its project.
+    /// Returns the reason a saved item will have no effect, for the response's `Warning`. `project` is the scope of its
+    /// project.
     fn warning(
         _registry: &Registry,
         _project: Option<ScopeId>,
@@ -232,7 +233,7 @@ pub trait GovernedResource: Sized + 'static {
     }
 }
 
-/// What [`GovernedResource::check`] may look at.
+/// The context available to [`GovernedResource::check`].
 #[derive(Debug)]
 pub struct ItemContext<'a> {
     book: &'a DirectorySnapshot,
@@ -261,16 +262,17 @@ pub enum ItemProperty<'a> {
     Time(Timestamp),
 }
 
-/// How a kind keeps a secret. It is sealed, stays on this node, and is written and deleted in one transaction with its item.
+/// The rules for a kind's secret. It is sealed, stays on this node, and is written and deleted in one transaction with
+/// its item.
 #[derive(Debug)]
 pub struct SecretRules<K: GovernedResource> {
     /// The purpose among the secrets of the site, such as `upstream-login`.
     pub purpose: &'static str,
-    /// When the item was created. With the id it names the secret, so that no later item inherits it.
+    /// Returns the item's creation time. With the id it names the secret, so that no later item inherits it.
     pub created: fn(&K::Item) -> Timestamp,
     /// The address the secret is sent to. When the address changes, the secret is dropped.
     pub bound_to: fn(&K::Item) -> String,
-    /// What a request does to the secret. It is also called with a default item, to learn whether a request
+    /// Computes a request's effect on the secret. It is also called with a default item, to learn whether a request
     /// concerns the secret at all.
     pub change: fn(SecretContext<'_, K>) -> Result<SecretChange, DirectoryError>,
 }
@@ -281,8 +283,8 @@ impl<K: GovernedResource> SecretRules<K> {
         SecretSlot::new(self.purpose, &name).bound_to((self.bound_to)(item))
     }
 
-    /// Whether the request itself sets or removes the secret, or tries to. The rule is asked about an item that stays
-    /// the same, so a secret that is only dropped with its address does not count.
+    /// Whether the request itself sets or removes the secret, or tries to. The rule is evaluated on an unchanged item,
+    /// so a secret that is only dropped with its address does not count.
     fn is_touched_by(&self, change: &K::Change, is_update: bool) -> bool {
         let item = K::Item::default();
         match (self.change)(SecretContext { change, old: is_update.then_some(&item), new: &item, stored: None }) {
@@ -293,7 +295,7 @@ impl<K: GovernedResource> SecretRules<K> {
     }
 }
 
-/// What [`SecretRules::change`] decides on.
+/// The input of [`SecretRules::change`].
 pub struct SecretContext<'a, K: GovernedResource> {
     /// The request.
     pub change: &'a K::Change,
@@ -305,7 +307,7 @@ pub struct SecretContext<'a, K: GovernedResource> {
     pub stored: Option<&'a [u8]>,
 }
 
-/// What happens to the secret of an item.
+/// A change to an item's secret.
 pub enum SecretChange {
     /// It stays, unless the address has changed.
     Keep,
@@ -322,8 +324,8 @@ pub(super) const NEEDS_ALL_PROJECTS: &str = "replication rules reach all project
 /// Shown in place of a secret. A client that sends it back leaves the secret unchanged.
 const SECRET_MASK: &str = "*****";
 
-/// Refuses a short field that Harbor's form of the same value would override. Answers have both forms and clients send them
-/// back, so one that is as it was, or as Harbor's form makes it, is accepted.
+/// Rejects a short field that Harbor's form of the same value would override. Responses have both forms and clients
+/// send them back, so a value that is unchanged, or agrees with Harbor's form, is accepted.
 fn check_overridden<T: PartialEq>(
     [field, by]: [&str; 2],
     sent: Option<T>,
@@ -346,7 +348,7 @@ pub(super) fn invalid(rule: impl Into<String>) -> DirectoryError {
     DirectoryError::Invalid(rule.into())
 }
 
-/// Checks a name that stands in commands and in refusals.
+/// Validates a name that appears in commands and in rejection messages.
 fn check_short_name(what: &'static str, name: &str) -> Result<(), DirectoryError> {
     let good = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     Wording { good, has: "letters, digits and - _ .", ..Wording::name(what, 64) }.check(name)

@@ -23,7 +23,7 @@ use crate::registry::oidc::refresh::period as refresh_period;
 
 /// The most administrator groups, and the most further parameters.
 const MAX_LISTED: usize = 32;
-/// The parameters of an authorization request on which its safety rests, or that another field sets.
+/// The parameters of an authorization request that its security depends on, or that another field sets.
 const OWN_PARAMETERS: [&str; 11] = [
     "client_id",
     "code_challenge",
@@ -262,7 +262,7 @@ impl Registry {
     }
 }
 
-/// Who can read the secret.
+/// Describes the recipient that can read the secret.
 fn destination(provider: &OidcProvider) -> String {
     let check = if provider.insecure { " unverified" } else { "" };
     format!("send to {} as {}{check}", provider.issuer.trim_end_matches('/'), provider.client_id)

@@ -13,7 +13,7 @@ use crate::registry::projects::{still, still_administers};
 use storage::Store;
 use storage::meta::MetaError;
 
-/// Why an item was not changed.
+/// A failure to change an item.
 #[derive(Debug, thiserror::Error)]
 pub enum GovernedError {
     /// The item is built in.
@@ -27,7 +27,7 @@ pub enum GovernedError {
 /// The right to one operation on the items of the system, or of one project.
 #[derive(Debug)]
 pub enum GovernedPermit {
-    /// Any account. It is enough only for what every account may read.
+    /// Any account. It only permits reading what every account may read.
     Account(Actor),
     /// A system administrator.
     Administrator(AdminPermit),
@@ -156,7 +156,7 @@ fn needs_two_requests(noun: &str) -> DirectoryError {
     ))
 }
 
-/// Refuses a name that is taken, and one item too many.
+/// Rejects a duplicate name, and an item beyond the limit.
 fn check_among_others<K: GovernedResource>(
     book: &DirectorySnapshot,
     scope: Option<ScopeId>,
@@ -194,7 +194,8 @@ impl Registry {
         permit.scope_for(K::SPEC, verb)
     }
 
-    /// Where the item with this id lives, which decides the permit it needs: in a project, or (`Some(None)`) in the system.
+    /// Returns the owner of the item with this id, which decides the permit it needs: a project, or the system
+    /// (`Some(None)`).
     #[must_use]
     pub fn project_of_item(&self, spec: &KindSpec, id: u32) -> Option<Option<Arc<ProjectEntry>>> {
         self.directory.read(|book| {
@@ -327,8 +328,8 @@ impl Registry {
         })
     }
 
-    /// Adds the change of the secret to a draft. `seen` is the item for which the stored secret was opened.
-    /// Returns the word for the audit log, if the secret at the item's address changes.
+    /// Adds the secret's change to a transaction. `seen` is the item for which the stored secret was opened. Returns
+    /// the word for the audit log, if the secret at the item's address changes.
     fn save_secret<K: GovernedResource>(
         &self,
         draft: &mut DirectoryDraft<'_>,

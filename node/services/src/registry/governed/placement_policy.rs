@@ -55,7 +55,7 @@ fn read_amount(
     requested.map(amount).transpose()
 }
 
-/// What a policy selects, where it places it, and how.
+/// Summarises a policy's selection, placement and transfer settings.
 fn summary(policy: &PlacementPolicy) -> [String; 3] {
     let list = |set: &BTreeSet<String>| set.iter().map(String::as_str).collect::<Vec<_>>().join(",");
     let listed = |word: &str, set: &BTreeSet<String>| (!set.is_empty()).then(|| format!("{word}{}", list(set)));

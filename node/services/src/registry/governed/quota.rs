@@ -29,9 +29,9 @@ pub struct ProjectQuota {
     /// The id is 0 when the account no longer exists.
     owner: (u32, String),
     created: Timestamp,
-    /// What was set for this project.
+    /// The quota set for this project.
     set: Option<Quota>,
-    /// What was set, or else the default for all projects.
+    /// The limit that was set, or else the default for all projects.
     limit: Option<u64>,
     /// Filled in only when a list is sorted by it.
     used: u64,

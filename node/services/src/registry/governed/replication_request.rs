@@ -1,4 +1,4 @@
-//! From the body of a request to a replication rule: Harbor's fields, and the short ones of the command line.
+//! Converts a request body to a replication rule, from Harbor's fields or the short ones of the command line.
 
 use protocol::record::governed::{ReplicationRule, RuleFilter, RuleFilterKind, RuleTrigger};
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use crate::directory::DirectoryError;
 const MAX_FILTERS: usize = 32;
 const MAX_FILTER_BYTES: usize = 16 * 1024;
 
-/// A request about a rule, with what the site knows about it.
+/// A request to change a rule, with the context resolved at this site.
 #[derive(Debug)]
 pub struct RuleChange {
     pub(super) body: ReplicationPolicyReq,
@@ -45,7 +45,8 @@ pub(super) fn merge(change: &RuleChange, rule: &mut ReplicationRule) -> Result<(
     let is_whole = body.src_registry.is_some() || body.dest_registry.is_some();
     let before = rule.clone();
     if is_whole {
-        // Answers have both forms, and clients send them back. A short filter alone would be dropped, and more be copied.
+        // Responses have both forms, and clients send them back. A short filter alone would be dropped, and too much
+        // would be copied.
         if body.filters.is_none() && short_filters(body).any(|(.., values)| !values.is_empty()) {
             return Err(invalid("with src_registry or dest_registry, give filters; short fields go with from or to"));
         }
@@ -131,9 +132,9 @@ fn check_short_filters(body: &ReplicationPolicyReq, rules: [&ReplicationRule; 2]
     })
 }
 
-/// The same for the upstream of a whole rule.
+/// Like `check_short_filters`, for the upstream of a whole rule.
 fn check_short_sides(change: &RuleChange, rules: [&ReplicationRule; 2]) -> Result<(), DirectoryError> {
-    // A copy of another rule's answer may name the old side, which a new rule does not have.
+    // A copy of another rule's response may name the old side, which a new rule does not have.
     let mut sides = ["from", "to"].into_iter().zip(change.named).filter(|_| rules[0].id != 0);
     sides.try_for_each(|(field, id)| {
         check_overridden([field, "src_registry or dest_registry"], id, rules.map(|rule| rule.upstream))
@@ -181,7 +182,7 @@ fn is_of(filter: &RuleFilter, kind: RuleFilterKind, excludes: bool) -> bool {
     filter.kind == kind && (filter.excludes == Some(true)) == excludes
 }
 
-/// The values of the first filter of a sort.
+/// Returns the values of the first filter of a kind.
 pub(super) fn short_filter(rule: &ReplicationRule, kind: RuleFilterKind, excludes: bool) -> Vec<String> {
     rule.filters.iter().find(|filter| is_of(filter, kind, excludes)).map(|it| it.values.clone()).unwrap_or_default()
 }

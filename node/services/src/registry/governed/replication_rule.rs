@@ -1,5 +1,5 @@
-//! Replication rules: what is copied to or from an upstream. Harbor's API calls them replication policies. They are run by
-//! `registry/outside`.
+//! Replication rules, which select the content copied to or from an upstream. Harbor's API calls them replication
+//! policies. They are run by `registry/outside`.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ use crate::registry::outside::RuleSelection;
 #[derive(Debug)]
 pub struct ReplicationRuleKind;
 
-/// The API lists rules in the system. Their records stand where only sites that hold all projects get them.
+/// The API lists rules at system level. Their records are stored where only sites that hold all projects receive them.
 impl StoredItem for ReplicationRule {
     const KIND: RecordKind = RecordKind::REPLICATION_RULE;
 
@@ -121,7 +121,7 @@ fn has_label(book: &DirectorySnapshot, name: &str) -> bool {
     scopes.any(|scope| Label::all(book, scope).iter().any(|label| label.name == name))
 }
 
-/// Why a label can't lose its name now: a rule would then send the images that it keeps back.
+/// Returns the reason a label can't lose its name now: a rule would then send the images that it excludes.
 pub(super) fn rule_that_needs(book: &DirectorySnapshot, scope: Option<ScopeId>, label: &Label) -> Option<String> {
     let project = scope.and_then(|scope| book.project_of(&scope));
     let needs = |rule: &ReplicationRule| {
@@ -246,7 +246,7 @@ impl GovernedResource for ReplicationRuleKind {
     }
 
     async fn show(registry: &Registry, rule: &ReplicationRule, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {
-        // Who may read rules need not be allowed to read upstreams, so the login is left out.
+        // A caller who may read rules may not be allowed to read upstreams, so the login is omitted.
         let mut there = wire::registry::Registry { id: rule.upstream.into(), ..Default::default() };
         if let Some(upstream) = registry.directory.read(|book| book.upstreams().get(rule.upstream).cloned()) {
             (there.name, there.kind, there.url) = (upstream.name.clone(), upstream.kind.clone(), upstream.url.clone());

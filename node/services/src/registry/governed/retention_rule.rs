@@ -1,4 +1,4 @@
-//! Rules that say which images of a project stay. `registry/retention` runs them.
+//! Rules that select the images a project keeps. `registry/retention` runs them.
 
 use std::collections::BTreeSet;
 
@@ -94,7 +94,7 @@ const fn keeps_nothing(limit: KeepLimit) -> bool {
 impl RetentionRuleReq {
     /// The limit of a rule after this request.
     fn limit(&self, old: KeepLimit) -> Result<KeepLimit, DirectoryError> {
-        // Answers show minutes as `90m`, and a client may send an answer back.
+        // Responses show minutes as `90m`, and a client may send a response back.
         let period = |field, text: &Option<String>, limit: fn(u64) -> KeepLimit| match (text.as_deref(), old) {
             (None, _) => Ok(None),
             (Some(text), KeepLimit::PushedWithin(stored) | KeepLimit::PulledWithin(stored))

@@ -86,7 +86,7 @@ impl GovernedResource for RoleKind {
     }
 
     fn in_use(book: &DirectorySnapshot, role: &NamedRole) -> Option<String> {
-        // Without a number: a site that forwards the request may hold only some projects.
+        // The message has no count, since a site that forwards the request may hold only some projects.
         let mut members = book.projects().flat_map(|project| book.members(&project.scope));
         let is_held = members.any(|(_, member)| member.roles.contains(&role.is.id));
         is_held.then(|| "some member has this role: give them another role first".to_owned())

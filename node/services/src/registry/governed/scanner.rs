@@ -1,7 +1,8 @@
-//! Scanners: the built-in Trivy, and services that speak Harbor's adapter API. Which is the default is a setting of the mesh.
+//! Scanners: the built-in Trivy, and services that implement Harbor's adapter API. A setting of the mesh selects the
+//! default.
 //!
-//! Only those with the system permission see where a scanner is and how the node logs in there. The secret is used only
-//! with the URL and the certificate check that it was given for.
+//! Only callers with the system permission see a scanner's address and how the node logs in there. The secret is used
+//! only with the URL and the certificate check that it was given for.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,7 @@ const MAX_SECRET: usize = 4096;
 #[derive(Debug)]
 pub struct ScannerKind;
 
-/// What a request asks for.
+/// A requested change of a scanner.
 #[derive(Debug)]
 pub struct ScannerChange {
     request: ScannerRegistrationReq,
@@ -275,7 +276,7 @@ fn built_in() -> ScannerAdapter {
     ScannerAdapter { id: BUILT_IN_SCANNER, name: BUILT_IN_NAME.into(), description, ..ScannerAdapter::default() }
 }
 
-/// Who can read the secret.
+/// Describes the recipient that can read the secret.
 fn destination(scanner: &ScannerAdapter) -> String {
     format!("send to {}{}", scanner.url, if scanner.skip_certificate_check { " unverified" } else { "" })
 }

@@ -12,9 +12,9 @@ use crate::policy::Resource;
 pub struct KindSpec {
     /// The kind of its records. Its name is also the word of the audit log, as in `create_label`.
     pub record: RecordKind,
-    /// What messages of the API call an item.
+    /// The noun for an item in API messages.
     pub noun: &'static str,
-    /// Where items live, and who may use them.
+    /// The location of items, and the access rule.
     pub access: KindAccess,
     /// The most items in one project, or in the system.
     pub limit: usize,
@@ -28,7 +28,7 @@ pub struct KindSpec {
 }
 
 impl KindSpec {
-    /// What the command line calls an item.
+    /// The word for an item on the command line.
     #[must_use]
     pub const fn word(&self) -> &'static str {
         if let Some(commands) = &self.commands { commands.word } else { self.noun }
@@ -56,7 +56,8 @@ impl Ord for KindSpec {
     }
 }
 
-/// Where the items of a kind live, and who may use them. The verb of a permission follows from the operation.
+/// The location of a kind's items, and the rule for access to them. The verb of a permission follows from the
+/// operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KindAccess {
     /// In the system. Every account reads them, and system administrators change them from any site.
@@ -151,7 +152,7 @@ pub struct KindCommands {
 pub struct ItemPreset {
     /// Its name.
     pub name: &'static str,
-    /// What it is.
+    /// Its description.
     pub about: &'static str,
     /// The fields it sets, as a JSON object.
     pub fields: Value,
@@ -160,11 +161,11 @@ pub struct ItemPreset {
 /// A field as users type it.
 #[derive(Clone, Copy, Debug)]
 pub struct FieldSpec {
-    /// Its key in requests, answers and files.
+    /// Its key in requests, responses and files.
     pub key: &'static str,
     /// Its flag, without the dashes.
     pub flag: &'static str,
-    /// What it holds.
+    /// Its input type.
     pub input: FieldInput,
     /// The help of the flag.
     pub help: &'static str,
@@ -192,7 +193,7 @@ impl FieldSpec {
     }
 }
 
-/// What a field holds. A text in a variant is the placeholder that the help shows.
+/// The input type of a field. A variant's text is the placeholder that the help shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FieldInput {
     /// Text.

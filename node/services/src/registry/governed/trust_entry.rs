@@ -72,7 +72,7 @@ pub struct TrustEntryInfo {
 
 stored_by_id!(TrustEntry, TRUST_ENTRY);
 
-/// Why gates depend on an entry. No name is told: the caller may not know of other projects.
+/// Returns a message if gates depend on an entry. It names none, since the caller may not know of other projects.
 fn dependants(book: &DirectorySnapshot, scope: Option<ScopeId>, entry: &TrustEntry) -> Option<String> {
     let projects = book.projects().filter(|project| scope.is_none_or(|scope| scope == project.scope));
     let mut scopes = projects.map(|project| Some(project.scope)).chain(scope.is_none().then_some(None));
@@ -80,7 +80,8 @@ fn dependants(book: &DirectorySnapshot, scope: Option<ScopeId>, entry: &TrustEnt
     is_named.then(|| format!("a gate names {}: change the gate first, or revoke the entry", entry.name))
 }
 
-/// Why an entry must stay as the last of its format: without any, Harbor's switch would accept every signature.
+/// Returns a message if an entry must stay as the last of its format: without any, Harbor's switch would accept every
+/// signature.
 fn last_of_its_format(book: &DirectorySnapshot, scope: Option<ScopeId>, entry: &TrustEntry) -> Option<String> {
     let format = format_of_kind(entry.kind);
     let (switch, _) = CONTENT_TRUST.into_iter().find(|(_, of)| *of == format)?;

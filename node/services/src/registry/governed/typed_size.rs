@@ -1,4 +1,4 @@
-//! Sizes and rates in the fields of governed kinds, as people type them.
+//! Sizes and rates in the fields of governed kinds, as users type them.
 
 use ground::config::ByteSize;
 

@@ -1,4 +1,4 @@
-//! Periods and dates in the fields of governed kinds, as people type them and as answers show them.
+//! Periods and dates in the fields of governed kinds, as users type them and as responses show them.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ fn split_period(text: &str) -> (String, String) {
     (number.to_owned(), unit.trim().to_owned())
 }
 
-/// Reads a period such as `14d` or `2 weeks` as seconds. A month has 30 days. Nothing and `0` are no time.
+/// Parses a period such as `14d` or `2 weeks` into seconds. A month has 30 days. An empty text and `0` mean zero.
 ///
 /// # Errors
 /// [`DirectoryError::Invalid`], naming `field`.
@@ -54,7 +54,8 @@ pub fn read_period(field: &str, text: &str) -> Result<u64, DirectoryError> {
     })
 }
 
-/// Reads a period after which something is deleted. `3m` is refused: who means months would lose all but minutes.
+/// Parses a period after which something is deleted. `3m` is rejected, because a user who means months would keep only
+/// minutes.
 ///
 /// # Errors
 /// [`DirectoryError::Invalid`], naming `field`.

@@ -380,8 +380,8 @@ impl Registry {
         Ok(UpstreamLogin::stored(&self.store, upstream).await?)
     }
 
-    /// Checks that an upstream answers this node: a stored one with trial changes, or one that the request describes.
-    /// Returns the HTTP proxy on the way, if there is one.
+    /// Checks that an upstream responds to this node: a stored one with trial changes, or one that the request
+    /// describes. Returns the HTTP proxy used, if any.
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`] with the reason, [`DirectoryError::Absent`].

@@ -31,7 +31,7 @@ pub struct WebhookKind;
 
 stored_by_id!(Webhook, WEBHOOK);
 
-/// What a request asks for.
+/// A requested change of a webhook.
 #[derive(Debug)]
 pub struct WebhookChange {
     request: WebhookPolicyReq,
@@ -45,7 +45,7 @@ impl From<WebhookPolicyReq> for WebhookChange {
     }
 }
 
-/// What is sealed for a webhook.
+/// The sealed secrets of a webhook.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::registry) struct WebhookSecrets {
     pub(in crate::registry) auth_header: Option<Hidden>,
@@ -255,7 +255,7 @@ fn read_secrets(stored: Option<&[u8]>) -> WebhookSecrets {
     stored.and_then(|bytes| serde_json::from_slice(bytes).ok()).unwrap_or_default()
 }
 
-/// Who can read the secrets.
+/// Describes the recipient that can read the secrets.
 fn destination(hook: &Webhook) -> String {
     format!("send to {}{}", hook.url, if hook.insecure { " unverified" } else { "" })
 }

@@ -18,7 +18,7 @@ use crate::registry::oidc::issuer::{check_certificates, check_issuer_url};
 
 /// The most claims of one trust.
 const MAX_CLAIMS: usize = 16;
-/// The most bytes of a key set, so that its record has room for it.
+/// The most bytes of a key set, so that it fits into its record.
 pub(in crate::registry) const MAX_KEY_SET: usize = 32 * 1024;
 /// Claims that every token of an issuer can have, and that so identify nobody.
 const COMMON_CLAIMS: [&str; 5] = ["iss", "aud", "exp", "nbf", "iat"];

@@ -13,7 +13,7 @@ use crate::policy::SystemPermit;
 use crate::registry::Registry;
 use crate::registry::governed::{GovernedResource, LdapDirectoryKind, invalid};
 
-/// The name of the directory that the settings stand for.
+/// The name of the directory that the settings map to.
 const NAME: &str = "harbor";
 /// The setting that is never shown.
 pub(in crate::registry) const SEARCH_PASSWORD: &str = "ldap_search_password";
@@ -86,13 +86,13 @@ fn translate(name: &str, value: &Value, to: &mut LdapDirectoryReq) -> Result<boo
     Ok(true)
 }
 
-/// Whether a value is what a setting shows while there is no directory.
+/// Whether a value equals a setting's placeholder while there is no directory.
 fn is_unset(value: &Value) -> bool {
     [json!(""), json!(0), json!(false)].contains(value)
 }
 
 impl Registry {
-    /// Writes what a change of settings means for the directory.
+    /// Applies a change of settings to the directory.
     pub(in crate::registry) fn configure_directory(
         &self,
         draft: &mut DirectoryDraft<'_>,
@@ -100,7 +100,8 @@ impl Registry {
     ) -> Result<(), DirectoryError> {
         let (book, mut request, mut is_asked) = (draft.book, LdapDirectoryReq::default(), false);
         let old = harbor_directory(book);
-        // What is sent back unchanged leaves alone what the settings can't express, such as StartTLS.
+        // Skip values that are sent back unchanged, to preserve options that the settings can't express, such as
+        // StartTLS.
         for (name, value) in
             wanted.iter().filter(|(name, value)| !value.is_null() && shown(book, name).as_ref() != Some(value))
         {
@@ -136,10 +137,10 @@ impl Registry {
         Ok(())
     }
 
-    /// Tries Harbor's settings without saving them. The stored password is used only with the servers it was given for.
+    /// Tests Harbor's settings without saving them. The stored password is used only with the servers it was given for.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] for settings that can't be right.
+    /// [`DirectoryError::Invalid`] for invalid settings.
     pub async fn ping_directory(
         &self,
         _permit: &SystemPermit,

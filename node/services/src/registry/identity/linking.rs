@@ -72,7 +72,7 @@ impl Registry {
         change.await?;
         if let Some(directory) = directory.filter(|_| !link.subject.is_empty()) {
             let linked = self.directory.read(|book| book.user_by_id(id).cloned()).into_iter().collect();
-            // For the groups. If this fails, the next refresh or log-in brings them.
+            // Fetch the groups. If this fails, the next refresh or log-in fetches them.
             drop(Box::pin(asker.auth.refresh_people(&directory, linked)).await);
         }
         Ok(())
@@ -121,7 +121,7 @@ impl Registry {
             return Err(DirectoryError::NotHere.into());
         }
         let (name, dn) = (wanted.group_name.as_deref().unwrap_or_default(), filled(wanted.ldap_group_dn.as_ref()));
-        // One that is no kind of group is refused as such.
+        // An invalid group type is rejected as such.
         let origin = wanted.group_type.and_then(|kind| u8::try_from(kind).ok()).unwrap_or_default();
         let theirs = filled(wanted.source_group.as_ref()).or(dn).unwrap_or(name);
         let source = self.directory.read(|book| match filled(wanted.source.as_ref()) {
@@ -141,7 +141,7 @@ impl Registry {
         Ok(self.directory.change(&act, |draft| draft.create_outside_group(name, source, &theirs)).await?)
     }
 
-    /// What a source calls a group. A directory is asked for the distinguished name of a short one.
+    /// Returns a group's full name at its source. A short name is resolved to a distinguished name in the directory.
     async fn full_group_name(
         &self,
         auth: &Authenticator,

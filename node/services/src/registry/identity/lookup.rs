@@ -1,4 +1,4 @@
-//! Looking people and groups up in directories, and giving them accounts before anybody has logged in.
+//! Looks up users and groups in directories, and creates their accounts before the first log-in.
 
 use std::sync::Arc;
 
@@ -16,12 +16,12 @@ use crate::policy::{ProjectPermit, SystemPermit, rights};
 use crate::registry::members::{check_role, onboarded_group_name};
 use crate::registry::{MemberSelector, Registry};
 
-/// The most people or groups that one search of one directory returns.
+/// The most users or groups that one search of one directory returns.
 const MAX_FOUND: i32 = 500;
-/// The most people in one import.
+/// The most users in one import.
 const MAX_IMPORTED: usize = 1000;
 
-/// Does `work` with a directory that this site has the search password of.
+/// Runs `work` on a directory whose search password this site has.
 pub(super) async fn ask<T, F>(
     auth: &Authenticator,
     directory: &LdapDirectory,
@@ -45,7 +45,7 @@ impl Registry {
         Some(self.open_directories()).filter(|all| !all.is_empty()).ok_or_else(|| DirectoryError::Invalid(none.into()))
     }
 
-    /// People of all directories whose log-in names contain a text.
+    /// Searches all directories for users whose log-in names contain a text.
     pub async fn search_directory_people(
         &self,
         _permit: &SystemPermit,
@@ -100,10 +100,10 @@ impl Registry {
         Ok(groups)
     }
 
-    /// Gives people of directories their accounts. Returns those who got none.
+    /// Creates accounts for directory users. Returns the users who got none.
     ///
     /// # Errors
-    /// [`DirectoryError`] when nobody can be imported here.
+    /// [`DirectoryError`] when no user can be imported here.
     pub async fn import_people(
         &self,
         permit: &SystemPermit,
@@ -144,7 +144,7 @@ impl Registry {
         named.unwrap_or((all, typed))
     }
 
-    /// Returns the name of the person's account; `None` if no directory has them.
+    /// Imports a user and returns the account's name; `None` if no directory has them.
     async fn import_person(
         &self,
         actor: &Actor,
@@ -216,7 +216,8 @@ impl Registry {
         let wanted = dn.clone();
         let found = ask(auth, &directory, |mut session| async move {
             let Some(entry) = session.group_at(&wanted).await? else { return Ok(None) };
-            // Any entry has a distinguished name. One that is no group must not show its name to the project's members.
+            // Any entry has a distinguished name. An entry that is not a group must not reveal its name to the
+            // project's members.
             let groups = session.groups_called(&entry.name, true, MAX_FOUND).await?;
             Ok(groups.into_iter().find(|group| group.dn == entry.dn))
         });

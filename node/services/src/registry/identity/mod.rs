@@ -1,4 +1,4 @@
-//! The administration of identity sources: listing and testing them, looking people up, and moving accounts and groups
+//! The administration of identity sources: listing and testing them, looking up users, and moving accounts and groups
 //! between them. Log-ins are in `auth::outside`.
 
 pub(super) mod harbor_settings;
@@ -18,10 +18,10 @@ use crate::auth::outside::{LoginFailure, RefreshOutcome};
 use crate::directory::{DirectoryError, DirectorySnapshot, source_kind};
 use crate::policy::AdminPermit;
 
-/// Why a request about a source was not carried out.
+/// The failure of a request about a source.
 #[derive(Debug, thiserror::Error)]
 pub enum SourceRequestError {
-    /// The source gave no usable answer.
+    /// The source gave no usable response.
     #[error("{0}")]
     Unavailable(String),
     /// The request is wrong or not allowed.
@@ -35,7 +35,7 @@ impl From<LdapFailure> for SourceRequestError {
     }
 }
 
-/// What to do at a site that can't ask a directory.
+/// Returns the advice for a site that can't query a directory.
 fn lacks_password(directory: &LdapDirectory) -> String {
     if directory.bind_dn.is_empty() {
         return format!("only authorities ask ldap/{}, because it has no search account: use --site", directory.name);
@@ -48,7 +48,7 @@ fn lacks_password(directory: &LdapDirectory) -> String {
 }
 
 impl Registry {
-    /// All sources, with what this site knows about reaching them.
+    /// Lists all sources, with their reachability from this site.
     pub async fn identity_sources(&self, _permit: &AdminPermit, auth: &Authenticator) -> Vec<IdentitySourceResp> {
         let listed = |book: &DirectorySnapshot, source: SourceId| {
             let (name, disabled) = book.source_state(source).unwrap_or_default();
@@ -95,7 +95,7 @@ impl Registry {
         self.directory.read(|book| book.ldap_directory(id).cloned())
     }
 
-    /// Reads all people of a directory now.
+    /// Reads all users of a directory now.
     pub async fn refresh_directory(
         &self,
         _permit: &AdminPermit,

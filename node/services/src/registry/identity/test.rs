@@ -38,7 +38,7 @@ impl TestSteps {
     }
 }
 
-/// What a directory is asked in a test.
+/// The queries that a test sends to a directory.
 struct TestPlan {
     steps: TestSteps,
     /// The distinguished names of the mapped groups and of the administrators' groups.
@@ -46,11 +46,11 @@ struct TestPlan {
     login: Option<String>,
     password: Option<ClientSecret>,
     clock: Arc<dyn Clock>,
-    /// When the test began to connect, by the monotonic clock.
+    /// The monotonic time at which the test began to connect.
     begun: Duration,
 }
 
-/// Compares the time of a log-in with its limits. Returns whether it is fast enough, and that in words.
+/// Compares the duration of a log-in with its limits. Returns whether it is fast enough, and a description.
 fn judge_time(time: Duration) -> (bool, String) {
     let (limit, patience) = (DIRECTORY_LIMIT.as_secs(), DIRECTORY_PATIENCE.as_secs());
     let effect = if time >= DIRECTORY_LIMIT {
@@ -77,7 +77,8 @@ impl TestPlan {
             let one_request = self.bases(&mut session).await?;
             let asked = self.clock.monotonic();
             let found = self.person(&mut session).await?;
-            // A log-in finds the person, binds as them, binds as the search account again, and reads groups at least twice.
+            // A log-in finds the user, binds as them, binds as the search account again, and reads groups at least
+            // twice.
             let left_out = if self.login.is_none() { 5 } else { 2 * u32::from(self.password.is_none()) };
             let (passed, outcome) = judge_time(connecting + since(asked) + one_request * left_out);
             self.steps.add("time", passed, outcome);
@@ -185,10 +186,11 @@ pub(in crate::registry) fn mapping(
 }
 
 impl Registry {
-    /// Tests a source, and a person there.
+    /// Tests a source, and a user there.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] when the request means no one source. A step that fails is part of the answer.
+    /// [`DirectoryError::Invalid`] if the request does not identify exactly one source. A failed step is part of the
+    /// response.
     pub async fn test_identity(
         &self,
         _permit: &AdminPermit,
@@ -277,7 +279,7 @@ impl Registry {
     }
 }
 
-/// The sources to try, and the name to look up. Without a source, the name is that of a source, or else a person's.
+/// Returns the sources to try, and the name to look up. Without a source, the name is a source's, or else a user's.
 fn tested(
     book: &DirectorySnapshot,
     source: Option<&str>,

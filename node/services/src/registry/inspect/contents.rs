@@ -1,6 +1,7 @@
-//! The manifest, configuration, layers and documents of an image. They are read as a pull reads them, but count as none.
+//! The manifest, configuration, layers and documents of an image. They are read as for a pull, but do not count as one.
 //!
-//! Waiting for other machines and working on the result are separate methods: only the second needs a turn among lists.
+//! Fetching from other machines and processing the result are separate methods, because only the second needs a list
+//! query slot.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -27,7 +28,7 @@ const MAX_CONFIG: u64 = 1 << 20;
 /// Longest wait for a configuration that is not stored here. The download goes on afterwards.
 const CONFIG_WAIT: Duration = Duration::from_secs(8);
 
-/// A manifest that somebody looks at.
+/// A manifest under inspection.
 #[derive(Debug)]
 pub struct InspectedImage {
     stored: StoredManifest,
@@ -82,13 +83,13 @@ impl Registry {
         Ok(InspectedImage { stored, parsed })
     }
 
-    /// Brings a layer to this site; `false`, and nothing is fetched, if it can't be a document.
+    /// Fetches a layer to this site. Returns `false` without fetching if it can't be a document.
     pub async fn fetch_document(&self, permit: &Permit<PullRight>, layer: &Descriptor) -> Result<bool, BlobError> {
         self.admit_blob(permit, &layer.digest).await?;
         self.fetch_json(permit, layer, MAX_DOCUMENT).await
     }
 
-    /// Tries for a while to bring the configuration of an image to this site.
+    /// Tries to fetch an image's configuration to this site, with a timeout.
     pub async fn fetch_config(&self, permit: &Permit<PullRight>, image: &InspectedImage) {
         let Some(config) = image.config() else { return };
         tokio::select! {
@@ -111,7 +112,7 @@ impl Registry {
         Ok(true)
     }
 
-    /// A layer that [`Registry::fetch_document`] brought; `None` if it is not JSON.
+    /// Reads a layer that [`Registry::fetch_document`] fetched; `None` if it is not JSON.
     pub async fn document(&self, permit: &Permit<PullRight>, layer: &Descriptor) -> Result<Option<String>, BlobError> {
         self.stored_json(permit.repository(), layer, MAX_DOCUMENT).await
     }
@@ -152,7 +153,7 @@ impl Registry {
         Ok(false)
     }
 
-    /// All that this site knows of an image. Asks nobody else. With `alone`, no other project counts for shared layers.
+    /// Describes an image from local data only. With `alone`, no other project counts for shared layers.
     pub async fn contents(
         &self,
         permit: &Permit<PullRight>,

@@ -1,4 +1,4 @@
-//! What an image is made of, where its bytes came from, and what upstreams and projects use.
+//! Inspection of an image's contents, the origin of its bytes, and the usage of upstreams and projects.
 
 mod contents;
 mod tags;

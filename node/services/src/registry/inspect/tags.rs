@@ -15,11 +15,11 @@ use crate::registry::{InternalFault, Registry, ShelfError, cached};
 use ground::workers::breathe;
 use storage::meta::TagView;
 
-/// To learn who pushed: the history names members.
+/// The permission needed to see who pushed, since the history names members.
 const LIST_MEMBERS: Permission = Permission::new(Resource::Member, Verb::List);
 
 impl Registry {
-    /// All tags of a repository, pushed and cached, to be chosen from.
+    /// Returns all pushed and cached tags of a repository, for filtering.
     ///
     /// # Errors
     /// [`ShelfError::UnknownRepository`], [`ShelfError::TooMany`].
@@ -39,7 +39,7 @@ impl Registry {
         Ok(tags)
     }
 
-    /// A page of these tags with their artifacts. Those that have just gone are left out.
+    /// Returns a page of these tags with their artifacts. Tags that were just deleted are omitted.
     pub async fn tag_details(
         &self,
         permit: &ProjectPermit,
@@ -76,8 +76,8 @@ impl Registry {
         Ok(shown)
     }
 
-    /// The newest versions of a tag; none for a cached tag. Only who may list the project's members learns who wrote
-    /// them, and of deleted tags. Only accounts learn at which site.
+    /// Returns the newest versions of a tag; none for a cached tag. Only callers who may list the project's members see
+    /// the authors, and deleted tags. Only accounts see the sites.
     ///
     /// # Errors
     /// [`ShelfError::UnknownArtifact`].

@@ -13,18 +13,18 @@ use crate::policy::AdminPermit;
 use crate::registry::{InternalFault, Registry, ShelfError};
 use ground::workers::breathe;
 
-/// Which downloads are asked for.
+/// A filter for downloads.
 #[derive(Clone, Debug)]
 pub struct TransferFilter {
     /// Those for one repository.
     pub repository: Option<RepositoryName>,
     /// Those of one blob or manifest, and of the parts of that manifest.
     pub digest: Option<Digest>,
-    /// Most downloads in the answer.
+    /// The most downloads in the response.
     pub limit: usize,
 }
 
-/// What people call a manifest.
+/// The user-facing name of a manifest.
 #[derive(Clone, Debug, Default)]
 struct Label {
     /// Its tag, or else that of its index.

@@ -1,4 +1,4 @@
-//! How upstreams are used, and what takes room on the disk.
+//! Usage statistics of upstreams and of the disk.
 
 use std::cmp::Reverse;
 
@@ -30,7 +30,7 @@ impl Registry {
         all
     }
 
-    /// The room on this node's disk. Blobs are not looked at: their sums are kept up to date.
+    /// Returns this node's disk usage. It reads running totals and does not scan blobs.
     pub async fn disk_usage(&self, _permit: &AdminPermit) -> Result<DiskUsage, InternalFault> {
         let (meta, mut projects) = (self.store.meta(), Vec::new());
         for project in self.directory.read(|book| book.projects().cloned().collect::<Vec<_>>()) {

@@ -1,4 +1,4 @@
-//! The job `audit-purge`: removes old entries of the audit log. Harbor's purge permissions reach this kind and no other.
+//! The job `audit-purge`: removes old entries of the audit log. Harbor's purge permissions apply to this kind only.
 
 use std::sync::Arc;
 use std::time::Duration;

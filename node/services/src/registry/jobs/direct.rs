@@ -1,7 +1,7 @@
-//! The orders that a site takes only directly, and not through another site.
+//! The orders that a site accepts only directly, never forwarded by another site.
 //!
-//! An authority acts as the operator of every site. A stolen one could otherwise end the holds on what it has deleted,
-//! or leave a schedule that goes on deleting, in the name of each site, after its revocation.
+//! An authority acts as the operator of every site. A stolen one could otherwise release the holds on content it has
+//! deleted, or leave a schedule that keeps deleting in each site's name after its revocation.
 
 use serde_json::Value;
 use wire::jobs::JobParameters;
@@ -12,10 +12,10 @@ use crate::auth::Actor;
 use crate::jobs::{JobError, JobKind as _};
 use crate::policy::AdminPermit;
 
-/// An administrator's order that may cut the life of deleted content short.
+/// An administrator's order that may shorten the retention of deleted content.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::registry) enum UpkeepOrder<'a> {
-    /// End holds.
+    /// Release delete holds.
     Release,
     /// Run a job of this kind once.
     Run(&'a str, &'a JobParameters),

@@ -30,11 +30,11 @@ pub(in crate::registry) struct GcJob {
     /// Only count.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) dry_run: bool,
-    /// What a Harbor client asked for, and reads back. One worker does the work.
+    /// The worker count that a Harbor client requested and reads back. One worker does the work.
     pub(super) workers: Option<u8>,
 }
 
-/// Says which deleted content a collection leaves for later; `None` if there is none.
+/// Describes the deleted content that a collection leaves for later; `None` if there is none.
 pub(super) fn kept_for_now(waiting: &LeasedGarbage, held: &HoldTotals) -> Option<String> {
     let until = waiting.until.map(|until| format!(" until {}", wire::time(until))).unwrap_or_default();
     let leased = (waiting.blobs > 0).then(|| {

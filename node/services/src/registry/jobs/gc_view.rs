@@ -1,4 +1,4 @@
-//! The jobs of the kind `gc` as Harbor's clients order and see them. Harbor's permissions for it reach no other kind.
+//! Harbor's API for jobs of the kind `gc`. Harbor's permissions for it apply to no other kind.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::registry::Registry;
 
 const KIND: &str = GcJob::RULES.name;
 
-/// How long Harbor spares what was just pushed.
+/// Harbor's grace period for newly pushed content.
 const UNTAGGED_AFTER: Period = Period(Duration::from_secs(2 * 3600));
 
 /// The parameters of a garbage collection in Harbor.
@@ -58,7 +58,7 @@ impl Registry {
         Ok(job)
     }
 
-    /// Says which deleted content a collection that starts now would not free.
+    /// Describes the deleted content that a collection starting now would not free.
     pub async fn gc_delay(&self, _permit: &SystemPermit) -> Option<String> {
         super::gc::kept_for_now(&self.store.coming().await.ok()?.waiting, &self.store.on_hold().await.ok()?)
     }

@@ -19,7 +19,7 @@ impl JobKind for ImportJob {
     type Error = String;
 
     const RULES: JobRules = JobRules {
-        // The command does not wait for a turn.
+        // The command does not wait for a slot.
         at_once: 64,
         queue: 64,
         attempts: 1,

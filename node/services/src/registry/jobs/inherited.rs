@@ -1,5 +1,5 @@
-//! Jobs and schedules that a node takes over once: the purge settings that version 0.2 stored, and the schedules and history
-//! of a node that joins a mesh with its data.
+//! Jobs and schedules that a node imports once: the purge settings that version 0.2 stored, and the schedules and
+//! history of a node that joins a mesh with its data.
 
 use protocol::Timestamp;
 use serde::Deserialize;
@@ -14,7 +14,7 @@ use crate::jobs::{JobKind, JobRows, JobTiming, StoredJob, StoredSchedule, parame
 const OLD_SCHEDULE: &str = "audit.purge.schedule";
 const OLD_HISTORY: &str = "audit.purge.history";
 
-/// The row that says that this is done.
+/// The row that marks the import as done.
 const DONE: &str = "inherited";
 
 #[derive(Deserialize)]

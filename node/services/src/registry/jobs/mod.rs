@@ -55,7 +55,7 @@ pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
 }
 
 impl Registry {
-    /// Reads the stored jobs and schedules and takes up unfinished jobs. Call it once, before the node serves requests.
+    /// Loads the stored jobs and schedules and resumes unfinished jobs. Call it once, before the node serves requests.
     pub async fn open_jobs(&self, config: &Config, metrics: Arc<Metrics>) -> Result<(), MetaError> {
         let _ = self.upkeep.metrics.set(Arc::downgrade(&metrics));
         self.open_scanning(config).await;
@@ -71,7 +71,8 @@ impl Registry {
         self.start_due_replication().await;
     }
 
-    /// The project that a job names. A project that took the name after the job or its schedule was given is another one.
+    /// Returns the project that a job names. A project that took the name after the job or its schedule was set does
+    /// not count.
     pub(super) fn project_of_job(&self, job: &JobHandle, name: &ProjectName) -> Option<Arc<ProjectEntry>> {
         let info = job.info();
         let schedule = self.upkeep.jobs().stored_schedule(&info.kind).filter(|_| info.trigger == JobTrigger::Schedule);
@@ -95,7 +96,7 @@ impl Registry {
         let (jobs, act) = (self.jobs(permit), self.act(permit.actor(), request));
         UpkeepOrder::Run(&job.kind, &job.parameters).check(permit)?;
         if job.external {
-            // The client does the work with requests of its own, which the audit log gets.
+            // The client does the work with its own requests, which are audited.
             return jobs.start(self, job, act).await;
         }
         jobs.check_names(self, &job.kind, &job.parameters)?;

@@ -10,7 +10,8 @@ use crate::policy::ProjectPermit;
 use crate::registry::mirror::{MirrorError, Prefetched};
 use crate::registry::{BlobError, Registry};
 
-/// The shares of callers who wait for a prefetch. The kind's other places stay free for administrators' jobs and the schedule.
+/// The limits for callers who wait for a prefetch. The kind's other slots stay free for administrators' jobs and the
+/// schedule.
 pub(in crate::registry) const PREFETCH_LIMITS: WorkLimits =
     WorkLimits { places: 28, places_each: 8, waiting: 512, waiting_each: 64 };
 

@@ -1,4 +1,5 @@
-//! The job `scrub`: reads every blob and compares it with its digest. A scrub that was interrupted goes on near where it was.
+//! The job `scrub`: reads every blob and compares it with its digest. An interrupted scrub resumes near where it
+//! stopped.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -78,7 +78,7 @@ impl Registry {
         self.queued_kinds().map(queue).collect()
     }
 
-    /// The queues that a client means: all, or one by its name here or in Harbor.
+    /// Resolves a client's queue name: all queues, or one by its name here or in Harbor.
     fn queues_named(&self, name: &str) -> Result<Vec<&'static str>, JobError> {
         let is_meant = |kind: &&str| ["all", kind, &job_type(kind)].iter().any(|word| word.eq_ignore_ascii_case(name));
         let meant: Vec<_> = self.queued_kinds().chain([SCHEDULER]).filter(is_meant).collect();

@@ -25,7 +25,7 @@ const PEAKS: usize = 12;
 /// The first byte of the file.
 const FORMAT: u8 = 1;
 
-/// How far back a series goes.
+/// The time span of a series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SeriesRange {
     /// 360 steps of ten seconds.
@@ -74,7 +74,7 @@ impl Ring {
     }
 }
 
-/// See the module.
+/// The two rings of figures: fine and coarse.
 #[derive(Default)]
 pub(super) struct History([Ring; 2]);
 

@@ -1,7 +1,8 @@
-//! When each kind of thing last changed, and which of that a caller is told. State: the times of the last five minutes.
+//! The last change time of each kind of resource, and the hints from it that a caller may see. State: the times of the
+//! last five minutes.
 //!
-//! Nothing in an answer depends on what the caller may not see. So an id is a moment and not a count, ids expire by age
-//! and not by the number of changes, and each project has its own bound.
+//! No part of a response depends on data hidden from the caller. So an id is a time and not a count, ids expire by age
+//! and not by the number of changes, and each project has its own limit.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -19,13 +20,13 @@ use crate::directory::{Directory, DirectorySnapshot};
 use crate::policy::{Permission, Sight, rights};
 use crate::registry::LIST_ARTIFACTS;
 
-/// How long an id stays good.
+/// The lifetime of an id.
 const KEPT: Duration = Duration::from_secs(300);
 
 /// Repositories remembered in one project. Beyond that, members of only a part of it may miss the oldest hints.
 const REPOSITORIES: usize = 128;
 
-/// A change, by who may learn of it. Administrators learn of all.
+/// A change, classified by its audience. Administrators see all.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Hint {
     Administrators(ChangeTopic),
@@ -36,12 +37,12 @@ pub(super) enum Hint {
     Repository(ScopeId, RepositoryName),
 }
 
-/// The answer to a caller who asks what has changed.
+/// The response to a poll for changes.
 #[derive(Debug)]
 pub struct HintsSince {
-    /// What the caller is told.
+    /// The hints for the caller.
     pub hints: ChangeHints,
-    /// Whether the caller's rights are no longer those for which its last id was given.
+    /// Whether the caller's rights have changed since its last id was issued.
     pub rights_changed: bool,
 }
 
@@ -56,7 +57,7 @@ pub(super) struct Journal {
 /// A version of the directory, and the hash of each listener's rights in it.
 type RightsCache = (u64, HashMap<(u8, u32), u64>);
 
-/// Differs from an earlier one if anything may have changed since, also what the listener may not see.
+/// A mark that differs from an earlier one if anything may have changed since, including data hidden from the listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangeMark {
     notes: u64,
@@ -65,9 +66,9 @@ pub struct ChangeMark {
 
 #[derive(Debug, Default)]
 struct Times {
-    /// When the last id was given out.
+    /// The time the last id was issued.
     asked: Option<Duration>,
-    /// The number of changes noted.
+    /// The number of changes recorded.
     notes: u64,
     for_administrators: BTreeMap<ChangeTopic, Duration>,
     for_accounts: BTreeMap<ChangeTopic, Duration>,
@@ -173,7 +174,7 @@ impl Journal {
         (times, now)
     }
 
-    /// Whether anybody holds an id that is still good.
+    /// Whether any listener holds an unexpired id.
     pub(super) fn has_listeners(&self, clock: &dyn Clock) -> bool {
         let (times, now) = self.times(clock);
         times.has_listeners(now)
@@ -183,7 +184,7 @@ impl Journal {
         ChangeMark { notes: self.times(clock).0.notes, directory: book.last() }
     }
 
-    /// Notes changes, if anybody can still ask for them.
+    /// Records changes, if any listener can still poll for them.
     pub(super) fn note(&self, hints: impl IntoIterator<Item = Hint>, clock: &dyn Clock) {
         let (mut times, now) = self.times(clock);
         if times.has_listeners(now) {
@@ -191,7 +192,7 @@ impl Journal {
         }
     }
 
-    /// What the caller may learn of the changes since the id `after`; nothing without one.
+    /// Returns the changes since the id `after` that the caller may see; none without an id.
     pub(super) fn since(
         &self,
         after: Option<&str>,
@@ -218,7 +219,7 @@ impl Journal {
         })
     }
 
-    /// The moment and the hash of rights in an id that is still good.
+    /// Parses the time and the hash of rights from an unexpired id.
     fn read_id(&self, id: &str, now: Duration) -> Option<(Duration, u64)> {
         let (moment, rights) = id.split_once('-')?;
         let nanos = u128::from_str_radix(moment, 16).ok()?.wrapping_sub(self.offset);

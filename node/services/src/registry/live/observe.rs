@@ -1,6 +1,6 @@
-//! Finds out what has changed, and notes it in the journal. State: how far records, jobs and the mesh were seen.
+//! Detects changes and records them in the journal. State: the last observed position in records, jobs and the mesh.
 //!
-//! There is no task for this. Listeners look, a few times a second between them, so nothing runs while nobody listens.
+//! There is no task for this. Listeners poll, a few times a second in total, so nothing runs without listeners.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -24,10 +24,10 @@ use crate::directory::DirectorySnapshot;
 use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb};
 use crate::registry::{InternalFault, Registry};
 
-/// The least time between two looks.
+/// The minimum time between two polls.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Records read at once, and such pages in one look. The next look goes on from there.
+/// The records read at once, and the pages read in one poll. The next poll resumes from there.
 const PAGE: usize = 256;
 const PAGES: usize = 16;
 
@@ -64,12 +64,12 @@ impl Registry {
         self.directory.read(|book| self.live.journal.mark(book, &*self.clock))
     }
 
-    /// What the caller may learn of the changes that were found since it got the id `after`. It can cost as much as a list.
+    /// Returns the changes detected since the id `after` that the caller may see. It can cost as much as a list.
     pub fn changes_since(&self, sight: &Sight, after: Option<&str>) -> HintsSince {
         self.live.journal.since(after, &self.directory, sight, &*self.clock)
     }
 
-    /// Looks for changes, unless another listener just did. It may be cancelled at any point.
+    /// Polls for changes, unless another listener just did. It may be cancelled at any point.
     pub async fn look_for_changes(&self, sight: &Sight) -> Result<(), InternalFault> {
         self.look_at_records().await?;
         if sight.holder() != PrincipalKind::Anonymous {
@@ -93,7 +93,7 @@ impl Registry {
         self.hint([Hint::Repository(scope, repository)]);
     }
 
-    /// Announces that the audit log has so many new entries.
+    /// Announces this many new entries in the audit log.
     pub async fn announce_audit(&self, entries: u64) {
         const READ: Option<Permission> = Some(Permission::new(Resource::Log, Verb::List));
         if entries == 0 || !self.live.journal.has_listeners(&*self.clock) {
@@ -144,7 +144,7 @@ impl Registry {
         Ok(())
     }
 
-    /// The place of the newest record, found by bisection: reading all of them takes seconds.
+    /// Returns the sequence number of the newest record. It bisects, because reading all records takes seconds.
     pub(in crate::registry) async fn last_place(&self) -> Result<u64, MetaError> {
         let (mut low, mut high) = (0, u64::MAX);
         while low < high {
@@ -203,7 +203,7 @@ impl Registry {
     }
 }
 
-/// Who may learn of a record. A kind that is not named here is for administrators alone.
+/// Classifies a record by its audience. A kind that is not listed here is for administrators only.
 fn hint_of(record: &Record, book: &DirectorySnapshot, trust: ScopeId) -> Option<Hint> {
     let (body, scope) = (record.body()?, record.scope());
     if matches!(body.kind, RecordKind::REVOCATION | RecordKind::ENDORSEMENT) {
@@ -235,7 +235,8 @@ fn hint_of(record: &Record, book: &DirectorySnapshot, trust: ScopeId) -> Option<
     })
 }
 
-/// A hash of who is there and how. The figures that sites report change all the time: the series announces those.
+/// Hashes the sites and their links. It excludes the figures that sites report, which change constantly and are
+/// announced by the series.
 fn hash_of_links(picture: &MeshSnapshot) -> u64 {
     let mut hasher = DefaultHasher::new();
     for site in &picture.sites {

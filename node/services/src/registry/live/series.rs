@@ -36,7 +36,7 @@ struct Samples {
     counted: Figures,
     /// Its step and its monotonic time.
     last: Option<(u64, Duration)>,
-    /// Since when there are amounts that the file lacks.
+    /// The time since which there are amounts not yet in the file.
     unsaved: Option<Duration>,
 }
 
@@ -75,7 +75,8 @@ impl Registry {
         self.live.series.samples().history.series(range, self.now())
     }
 
-    /// Reads the history from its file, before the first sample. A node starts without one that can't be read.
+    /// Loads the history from its file, before the first sample. If the file is unreadable, the node starts without
+    /// history.
     pub async fn open_series(&self, file: Note) {
         let file = self.live.series.file.get_or_init(|| file).clone();
         let read = move || file.read().map(|bytes| bytes.and_then(|bytes| History::decode(&bytes)));
@@ -100,7 +101,7 @@ impl Registry {
         }
     }
 
-    /// Adds what was counted since the last sample to the history.
+    /// Adds the counts since the last sample to the history.
     pub async fn sample_series(&self, metrics: &Metrics) {
         let step = self.now().as_secs().saturating_sub(LATE) / STEP.as_secs();
         let Ok(status) = self.upkeep.status().await else { return };

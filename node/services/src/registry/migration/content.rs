@@ -1,6 +1,6 @@
-//! The content of a project, said again in the project the mesh has of that name. Owns no state.
+//! Replays a pre-join project's content into the mesh's project of the same name.
 //!
-//! First the records ([`Voice`]), then the bytes, which lie here, get their rows.
+//! The records come first ([`Voice`]). Then the bytes, which are already on disk, get their rows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,20 +15,20 @@ use crate::registry::immutable::immutable_in;
 use crate::registry::repeated::Voice;
 use storage::meta::{LinkBlob, MetaStore, PublishManifest, RecordAt};
 
-/// Records said again in one transaction.
+/// Records replayed in one transaction.
 const PAGE: usize = 256;
 
 /// Manifests whose bytes get their rows at the same time.
 const AT_ONCE: usize = 8;
 
-/// What follows the name of who pushed before this node joined.
+/// The suffix for the name of a pusher from before this node joined.
 const BEFORE: &str = " (before joining)";
 
 /// A manifest whose bytes are wanted, and when it was pushed.
 type Item = (RepositoryName, Digest, Timestamp);
 
 impl Migration {
-    /// Brings all of a project, from where it was left.
+    /// Migrates a whole project, resuming from its saved progress.
     pub(super) async fn bring(
         self: &Arc<Self>,
         earlier: &dyn MetaStore,
@@ -89,7 +89,7 @@ impl Migration {
         self.give_rows(page.iter().filter_map(manifest).collect()).await
     }
 
-    /// Gives rows to the bytes of manifests that are alive now; how many had none.
+    /// Creates rows for the bytes of live manifests. Returns the number that had none.
     async fn give_rows(self: &Arc<Self>, items: Vec<Item>) -> Result<u64, MigrationError> {
         let mut seen = BTreeSet::new();
         let (tell, mut told) = mpsc::channel(AT_ONCE);
@@ -112,12 +112,12 @@ impl Migration {
         Ok(count)
     }
 
-    /// Gives rows to a manifest and to what it names; whether it had none.
+    /// Creates rows for a manifest and its parts. Returns whether it had none.
     async fn give_row(&self, (repository, digest, at): &Item) -> Result<bool, MigrationError> {
         let (store, reference) = (&self.parts.store, Reference::Digest(*digest));
         let Ok(earlier) = &self.parts.earlier else { return Ok(false) };
         let is_absent = store.meta().absent_manifest(repository, &reference).await?.is_some();
-        // What another site had first comes from there; its layers may lie here alone.
+        // A manifest that another site had first is fetched from there, but its layers may exist only here.
         if !is_absent && store.meta().manifest(repository, &reference).await?.is_none() {
             return Ok(false);
         }
@@ -146,7 +146,7 @@ impl Migration {
         Ok(store.receive(PublishManifest { sparse: true, ..receive }).await?)
     }
 
-    /// Manifests that live by others alone, which name them, have no record that counts.
+    /// Migrates manifests that are alive only because others reference them, and so have no valid record.
     async fn bring_children(self: &Arc<Self>, old: &ProjectEntry) -> Result<u64, MigrationError> {
         let (mut after, mut count) = (None, 0);
         loop {
@@ -162,7 +162,7 @@ impl Migration {
         }
     }
 
-    /// What people said of repositories.
+    /// Migrates the descriptions of repositories.
     async fn describe(&self, earlier: &dyn MetaStore, old: &ProjectEntry) -> Result<(), MigrationError> {
         use storage::meta::{ListingRange, RepositoryOrder};
         let (mut offset, limit) = (0, PAGE);
@@ -184,12 +184,12 @@ impl Migration {
     }
 }
 
-/// What a task said; one that said nothing was ended with the node.
+/// Converts a task's result to a count. A task without a result was stopped with the node.
 fn came(told: Option<Result<bool, MigrationError>>) -> Result<u64, MigrationError> {
     told.transpose().map(|came| u64::from(came == Some(true)))
 }
 
-/// Who pushed it, told apart from somebody of that name in the mesh.
+/// Marks a pusher's name, to distinguish it from a user of that name in the mesh.
 fn before(actor: &str) -> String {
     let mut end = actor.len().min(MAX_ACTOR - BEFORE.len());
     while !actor.is_char_boundary(end) {

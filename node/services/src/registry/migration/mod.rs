@@ -1,11 +1,11 @@
-//! What a node had before it joined, brought into the mesh: projects, what is in them, who may do what.
+//! Migrates a node's pre-join data into the mesh: projects, their content, and access rights.
 //!
-//! It happens while the node serves. Nothing begins before this site has heard all of its mesh: what is there already stays as it
-//! is, and images of here come beside those of there, as pushes that did not know of each other. Where something can't be brought
-//! without somebody's word, it waits and says for what; nothing of before is removed until all of it is here, or a person says
-//! that the rest may go.
+//! It runs while the node serves, and starts only once this site has received all records of its mesh. Existing mesh
+//! data stays unchanged, and local images are added beside the mesh's as concurrent pushes. An item that needs a user's
+//! decision waits, and reports the reason. No pre-join data is removed until all of it is migrated, or a user discards
+//! the rest.
 //!
-//! State: how far it is stands in a setting, durably; what is shown is made anew with each turn.
+//! State: the progress is stored durably in a setting; the status is rebuilt on each pass.
 
 mod content;
 
@@ -34,31 +34,31 @@ use storage::audit::{AuditDraft, AuditEvent, AuditResource};
 use storage::meta::{Act, ActorOrigin, MetaError, MetaStore, Operation};
 use storage::store::{SparedBlobs, StoreError};
 
-/// Where [`Progress`] is kept.
+/// The setting that stores [`Progress`].
 const PROGRESS: &str = "migration";
 
-/// Between two looks at what waits.
+/// The interval between checks of waiting items.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// What the migration needs.
+/// The dependencies of a migration.
 pub struct OpenMigration {
-    /// What this node knew before it joined, or why that can't be read.
+    /// The pre-join metadata, or the reason it can't be read.
     pub earlier: Result<Arc<dyn MetaStore>, String>,
-    /// Removes that for good.
+    /// Deletes the pre-join metadata permanently.
     pub forget: Box<dyn Fn() -> io::Result<()> + Send + Sync>,
-    /// What it knows now, and the bytes.
+    /// The current store, with the blobs.
     pub store: Arc<Store>,
-    /// Who and what is governed.
+    /// The directory of accounts, projects and rules.
     pub directory: Arc<Directory>,
-    /// This site among others.
+    /// This site's mesh handle.
     pub site: Arc<Site>,
-    /// What it signs with.
+    /// The node's signing key.
     pub secret: NodeSecret,
-    /// Time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Randomness.
+    /// The source of randomness.
     pub entropy: Arc<dyn Entropy>,
-    /// Where its work runs.
+    /// The task scope for its work.
     pub scope: TaskScope,
 }
 
@@ -68,36 +68,36 @@ impl std::fmt::Debug for OpenMigration {
     }
 }
 
-/// How far it is.
+/// The stored progress of the migration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Progress {
-    /// Projects that are here, with how many of their manifests came.
+    /// The finished projects, each with its number of migrated manifests.
     done: BTreeMap<ProjectName, u64>,
-    /// The project at hand: how many came, and the last record looked at.
+    /// The current project, its count so far, and the last record read.
     at: Option<(ProjectName, u64, HybridTime, RecordId)>,
 }
 
-/// See the module.
+/// The migration of a node's pre-join data into its mesh.
 #[derive(Debug)]
 pub struct Migration {
     parts: OpenMigration,
-    /// What was in force, once it was read: it changes no more.
+    /// The pre-join directory, read once. It never changes.
     before: tokio::sync::OnceCell<DirectoryBeforeJoin>,
     shown: Mutex<MigrationStatus>,
-    /// One turn at a time, and the end of it between two.
+    /// Serializes the passes. The migration can only end between two of them.
     turn: tokio::sync::Mutex<()>,
 }
 
-/// Where the content of a project goes.
+/// The destination of a project's content.
 enum Way {
-    /// Into this one.
+    /// This project.
     Into(Arc<ProjectEntry>),
-    /// Nowhere yet.
+    /// None yet, for this reason.
     Waits(String),
 }
 
 impl Migration {
-    /// A migration that has not begun, or goes on.
+    /// Creates a migration that starts or resumes.
     #[must_use]
     pub fn new(parts: OpenMigration) -> Arc<Self> {
         if let Ok(earlier) = &parts.earlier {
@@ -108,7 +108,7 @@ impl Migration {
         Arc::new(Self { parts, before, shown: Mutex::new(shown), turn })
     }
 
-    /// Brings what can be brought, until all is here; as long as it is polled.
+    /// Migrates until everything is done, for as long as it is polled.
     pub async fn follow(self: Arc<Self>) {
         loop {
             match self.take_turn().await {
@@ -122,7 +122,7 @@ impl Migration {
         }
     }
 
-    /// How far it is.
+    /// Returns the current status.
     pub fn now(&self) -> MigrationStatus {
         self.shown.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -131,7 +131,7 @@ impl Migration {
         change(&mut self.shown.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// One look at everything that is not here yet; whether there is nothing more to do.
+    /// Makes one pass over everything not yet migrated. Returns whether nothing is left to do.
     async fn take_turn(self: &Arc<Self>) -> Result<bool, MigrationError> {
         let _turn = self.turn.lock().await;
         if !self.now().pending {
@@ -173,7 +173,7 @@ impl Migration {
         if !waits.is_empty() {
             return Ok(false);
         }
-        // What is left then is for people to read: none of it needs bytes.
+        // The remaining items are only reported to users, and need no blobs.
         self.parts.store.spare(SparedBlobs::Nothing);
         if !left.is_empty() {
             return Ok(false);
@@ -182,7 +182,7 @@ impl Migration {
         Ok(true)
     }
 
-    /// Why nothing can be brought yet.
+    /// Returns the reason that the migration can't start yet.
     async fn is_early(&self) -> Option<String> {
         let Some(member) = self.parts.site.member() else {
             return Some("this site is not connected to its mesh: set mesh.listen".into());
@@ -215,13 +215,13 @@ impl Migration {
         Act { actor: "portolan".into(), at, request: "migration".into(), via: ActorOrigin::default() }
     }
 
-    /// Takes over who may do what.
+    /// Imports the accounts and their rights.
     async fn govern(&self, before: &DirectoryBeforeJoin) -> Result<TakeoverReport, MigrationError> {
         let left = self.parts.directory.change(&self.act(), |draft| draft.take_over(before)).await;
         left.map_err(MigrationError::Directory)
     }
 
-    /// `made`: the projects that were made for what was before.
+    /// Returns the destination of a project. `made`: the projects that were created for pre-join data.
     fn way(&self, old: &ProjectEntry, made: &BTreeSet<ScopeId>) -> Way {
         let name = &old.name;
         let Some(new) = self.parts.directory.read(|book| book.project(name).cloned()) else {
@@ -260,8 +260,8 @@ impl Migration {
         }
     }
 
-    /// Nothing of before is wanted any more. Its room on the disk is free when the node has ended, which has it open. The caller
-    /// has the turn.
+    /// Discards the pre-join data. The node has it open, so the disk space is freed when the node stops. The caller
+    /// holds `turn`.
     async fn end(&self) -> Result<(), MigrationError> {
         (self.parts.forget)().map_err(MigrationError::Disk)?;
         self.parts.store.meta().put_setting(PROGRESS, Vec::new()).await?;
@@ -294,7 +294,7 @@ impl Progress {
     }
 }
 
-/// What a site that may not administer can't bring.
+/// Lists the items that a site without administration rights can't migrate.
 fn ungoverned(before: &DirectoryBeforeJoin) -> Vec<String> {
     let book = &before.book;
     let people =
@@ -319,22 +319,22 @@ fn ungoverned(before: &DirectoryBeforeJoin) -> Vec<String> {
     kinds.into_iter().filter(|(_, names)| !names.is_empty()).map(line).collect()
 }
 
-/// Why something could not be brought.
+/// A migration failure.
 #[derive(Debug, thiserror::Error)]
 pub enum MigrationError {
-    /// The metadata, of before or of now.
+    /// An error of the pre-join or the current metadata.
     #[error(transparent)]
     Meta(#[from] MetaError),
     /// The store.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// Who and what is governed.
+    /// A directory error.
     #[error(transparent)]
     Directory(DirectoryError),
     /// A record can't be written.
     #[error("a record can't be rewritten: {0}")]
     Record(#[from] protocol::record::MalformedRecord),
-    /// What was before can't be removed.
+    /// The pre-join data can't be removed.
     #[error("the data from before the join can't be removed: {0}")]
     Disk(io::Error),
 }
@@ -346,13 +346,13 @@ impl From<DirectoryError> for MigrationError {
 }
 
 impl Registry {
-    /// What is left of before this node joined.
+    /// Returns the status of the remaining pre-join data.
     #[must_use]
     pub fn migration(&self, _permit: &AdminPermit) -> MigrationStatus {
         self.migration.as_ref().map(|migration| migration.now()).unwrap_or_default()
     }
 
-    /// Lets go of what is left of before this node joined.
+    /// Discards the remaining pre-join data.
     pub async fn end_migration(&self, permit: &AdminPermit, request: &Arc<str>) -> Result<(), InternalFault> {
         let Some(migration) = &self.migration else { return Ok(()) };
         let _turn = migration.turn.lock().await;

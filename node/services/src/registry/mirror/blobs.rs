@@ -1,5 +1,5 @@
-//! Blobs of upstreams: linked when a manifest of the repository names them and they are here, else brought by `fetch`,
-//! to everybody who wants them at once.
+//! Blobs of upstreams. A stored blob is linked if a manifest of the repository names it. Otherwise `fetch` downloads
+//! it, once for all concurrent clients.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,28 +14,28 @@ use crate::directory::ProjectEntry;
 use crate::fetch::{ContentSource, DownloadReader, FetchBasis, FetchError, WantedContent};
 use storage::store::StoreError;
 
-/// A download of so many bytes leaves something behind when the process is killed.
+/// A download of this many bytes leaves partial data behind when the process is killed.
 const LARGE: u64 = 1 << 20;
 
 /// A blob that was found.
 #[derive(Clone, Debug)]
 pub enum Piece {
-    /// It is part of the repository since.
+    /// It is now linked into the repository.
     Linked,
-    /// It comes.
+    /// It is being downloaded.
     Coming(DownloadReader),
 }
 
 impl Mirror {
-    /// The length of a blob that is not part of the repository yet, when a manifest of it says so.
+    /// Returns the size of a blob that is not in the repository yet, if one of the repository's manifests states it.
     pub(in crate::registry) fn size(&self, place: &ProxiedRepository, digest: &Digest) -> Option<u64> {
         self.0.said_of(place, digest).map(|named| named.size)
     }
 
-    /// The length of a blob by the word of an upstream, for one that no manifest here names.
+    /// Asks the upstreams for the size of a blob that no manifest here names.
     ///
     /// # Errors
-    /// [`MirrorError`], when no upstream has it and one can't be asked.
+    /// [`MirrorError`], if no upstream has it and one is unavailable.
     pub(in crate::registry) async fn size_there(
         &self,
         place: &ProxiedRepository,
@@ -58,7 +58,7 @@ impl Mirror {
         why.map_or(Ok(None), |error| Err(error.into()))
     }
 
-    /// Somebody is given a blob of the cache.
+    /// Records a cache hit for a blob.
     pub(in crate::registry) fn hit(&self, place: &ProxiedRepository, digest: &Digest, size: u64) {
         self.0.numbers.uses.hit(place, size);
         if !place.is_look {
@@ -66,7 +66,7 @@ impl Mirror {
         }
     }
 
-    /// A blob that is not part of the repository yet.
+    /// Links or fetches a blob that is not in the repository yet.
     pub(in crate::registry) async fn blob(
         &self,
         place: &ProxiedRepository,
@@ -89,12 +89,12 @@ impl Mirror {
             return Ok(Piece::Linked);
         }
         self.0.numbers.uses.miss(place);
-        // What a crash leaves of a download is found again by who knows the image: a client may ask for the layer alone.
+        // Resuming a download after a crash needs its image in the index, since a client may request the layer alone.
         if named.is_some_and(|named| named.size >= LARGE) && self.0.unwritten.swap(false, Ordering::Relaxed) {
             self.0.write().await;
         }
         let ids = crate::directory::kept_upstreams(&place.proxied.upstreams);
-        // Who only knows a digest shares no download with others, unless anybody may have what these bring.
+        // A client that only knows a digest shares no download with others, unless their content is public.
         let is_public =
             self.0.parts.directory.read(|book| book.project_of(&place.scope).is_some_and(|it| it.settings.public));
         let ground = if named.is_some() && is_public { ids } else { format!("{ids} {}", place.repository) };
@@ -125,13 +125,14 @@ impl Mirror {
         Ok(Piece::Coming(follower))
     }
 
-    /// Whether bytes that are here may become part of this repository: anybody may have them, or they came from the same
-    /// upstreams and one of these has them in this repository. A manifest is no proof: whoever can push there can name any digest.
+    /// Whether a stored blob may be linked into this repository: it is public, or it came from the same upstreams and
+    /// one of them has it in this repository. A manifest is no proof, since anyone who can push there can name any
+    /// digest.
     async fn may_link(&self, place: &ProxiedRepository, digest: &Digest) -> Result<bool, MirrorError> {
         if self.0.is_held_by(digest, |project, _| project.settings.public).await? {
             return Ok(true);
         }
-        // What was pushed to a project before it stood for others did not come from them.
+        // Content pushed to a project before it became a proxy did not come from the upstreams.
         let came_from_there = |project: &ProjectEntry, shelf: &Shelf| {
             let upstreams = project.proxied.as_ref().map(|proxied| &proxied.upstreams);
             upstreams == Some(&place.proxied.upstreams) && shelf.names(&project.scope, digest)
@@ -173,7 +174,7 @@ impl Inner {
     }
 }
 
-/// Why a blob did not come, as an upstream's.
+/// Maps a failed blob download to a cache error.
 pub(super) fn failed(error: FetchError, place: &ProxiedRepository) -> MirrorError {
     match error {
         FetchError::Absent => MirrorError::Absent(place.names()),

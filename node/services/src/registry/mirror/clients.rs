@@ -1,5 +1,5 @@
-//! The clients of upstreams, one for each as it is described now. State: [`Clients`] owns them; what they know (connections,
-//! tokens, health) goes with them when an upstream is described anew.
+//! The clients of upstreams, one for each upstream's current settings. State: [`Clients`] owns them. Their connections,
+//! tokens and health are dropped when the settings change.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -18,30 +18,30 @@ use crate::proxy::{
     UpstreamSeams, UpstreamSecret, UpstreamStatistics, UpstreamTerms,
 };
 
-/// What of an upstream is this node's own to know.
+/// The upstream settings that are local to this node.
 #[derive(Clone, Debug, Default)]
 pub struct LocalUpstreamSettings {
-    /// Where files and programs are that hold or give credentials, by the names of upstreams.
+    /// The directory of credential files and helper programs, named after the upstreams.
     pub credentials: Option<PathBuf>,
-    /// The HTTP proxy on the way to all of them.
+    /// The HTTP proxy for all upstreams.
     pub through: Option<OutboundProxy>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Clients {
     open: Mutex<BTreeMap<u32, (UpstreamEntry, UpstreamClient)>>,
-    /// Bytes and requests of clients that are gone, by upstream.
+    /// The bytes and requests of closed clients, by upstream.
     past: Mutex<BTreeMap<u32, (u64, u64)>>,
 }
 
 impl Clients {
-    /// The client that is open for an upstream as it is described now.
+    /// Returns the open client for an upstream's current settings.
     pub(super) fn open(&self, is: &UpstreamEntry) -> Option<UpstreamClient> {
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         open.get(&is.id).filter(|(known, _)| known == is).map(|(_, client)| client.clone())
     }
 
-    /// Makes the client of an upstream, unless another was faster.
+    /// Creates an upstream's client, unless a concurrent call already did.
     pub(super) fn make(
         &self,
         is: &UpstreamEntry,
@@ -59,7 +59,7 @@ impl Clients {
         Ok(made)
     }
 
-    /// By what this node logs in has changed: the next question is put by another client.
+    /// Drops a client after its login changed, so that the next request uses a new one.
     pub(super) fn close(&self, id: u32) {
         let gone = self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
         self.gone(gone);
@@ -74,7 +74,7 @@ impl Clients {
         }
     }
 
-    /// Bytes and requests of all clients there ever were for the chosen upstreams.
+    /// Sums the bytes and requests of all past and present clients of the chosen upstreams.
     pub(super) fn totals(&self, is_chosen: impl Fn(u32) -> bool) -> (u64, u64) {
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
@@ -83,24 +83,24 @@ impl Clients {
         now.map(|how| (how.bytes, how.requests)).chain(before).fold((0, 0), |all, one| (all.0 + one.0, all.1 + one.1))
     }
 
-    /// How each that was asked does, by id.
+    /// Returns the statistics of each upstream that was used, by id.
     pub(super) fn standings(&self) -> Vec<(UpstreamEntry, UpstreamStatistics)> {
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         open.values().map(|(is, client)| (Arc::clone(is), client.standing())).collect()
     }
 }
 
-/// The terms of an upstream of its kind at its place.
+/// Returns the client configuration for an upstream's kind and address.
 pub(super) fn terms_of(is: &governed::Upstream) -> Result<UpstreamTerms, UpstreamError> {
     let wrong = |error: &dyn std::fmt::Display| UpstreamError::Terms(error.to_string());
     let origin = answers_at(is).parse().map_err(|error| wrong(&error))?;
-    // Kinds that Harbor has names for and that differ in nothing.
+    // Harbor's other kinds behave like a plain registry.
     let kind = is.kind.parse().unwrap_or(RegistryVendor::Registry);
     kind.terms(Some(origin)).map_err(|error| wrong(&error))
 }
 
-/// How an upstream is used, as it is described and as this node knows it. `given_for`: the registry that the operator's
-/// credentials are for.
+/// Builds an upstream's client configuration from its settings and the node's local ones. `given_for`: the registry
+/// that the operator's credentials are for.
 pub(super) fn terms(
     is: &governed::Upstream,
     login: Option<UpstreamLogin>,
@@ -116,25 +116,25 @@ pub(super) fn terms(
     } else if let Ok(typed) = terms.origin.host().parse::<IpAddr>()
         && ground::egress::block::is_private(typed)
     {
-        // Whoever wrote it as an address knows where it is. Nothing else there is open by that.
+        // An address that was entered literally is intended. This allows only that address.
         terms.open.extend(typed.to_string().parse::<AddressBlock>());
     }
     terms.trust.authorities = is.certificates.clone().into_bytes();
     terms.trust.insecure = is.insecure;
     terms.through.clone_from(&own.through);
     if let Some(connections) = is.limits.connections {
-        // Two at least: one is kept for what is small.
+        // At least two, since one is reserved for small requests.
         terms.limits.connections = (connections as usize).max(2);
     }
     terms.limits.requests_per_minute = is.limits.requests.map_or(0, u64::from);
     terms.limits.bytes_per_second = is.limits.bytes.unwrap_or_default();
-    // What an operator put beside the node counts before what was said to it.
+    // The operator's credential files take precedence over the stored login.
     terms.credentials = operators(is, own, fs).unwrap_or_else(|| kept(login));
     terms.given_for = given_for;
     Ok(terms)
 }
 
-/// What an operator put beside the node for an upstream.
+/// Returns the credentials from the operator's files for an upstream.
 pub(super) fn operators(
     is: &governed::Upstream,
     own: &LocalUpstreamSettings,
@@ -158,11 +158,11 @@ pub(super) fn operators(
         .or_else(|| file("").map(UpstreamCredentials::File))
 }
 
-/// What was said to this node.
+/// Converts the stored login to credentials.
 fn kept(login: Option<UpstreamLogin>) -> UpstreamCredentials {
     login.map_or(UpstreamCredentials::Anonymous, |login| {
         let secret = UpstreamSecret::new(login.password.reveal());
-        // A token that stands for an account has no name beside it.
+        // An identity token has no user name.
         if login.user.is_empty() {
             UpstreamCredentials::Fixed(Login::Identity(secret))
         } else {

@@ -1,5 +1,5 @@
-//! One question at a time about each thing: who asks meanwhile hears the same answer. State: each [`Flights`] owns the
-//! questions that are on.
+//! Single-flight requests: one at a time per key, with the result shared by concurrent callers. State: each [`Flights`]
+//! owns its requests in flight.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -12,7 +12,7 @@ use ground::workers::{LostTask, TaskScope};
 
 type Running<K, V> = Mutex<BTreeMap<K, watch::Receiver<Option<V>>>>;
 
-/// Questions that are on. Cheap to clone.
+/// Requests in flight, shared by concurrent callers. Cheap to clone.
 #[derive(Debug)]
 pub(in crate::registry) struct Flights<K, V>(Arc<Running<K, V>>);
 
@@ -37,7 +37,7 @@ where
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Joins the question about `key`, or asks it. It goes on when nobody waits for it any more, until `scope` stops.
+    /// Joins the request for `key`, or starts it. It continues without waiting callers, until `scope` stops.
     pub(in crate::registry) async fn ask<F>(
         &self,
         scope: &TaskScope,
@@ -51,7 +51,7 @@ where
         let mut answer = {
             let mut running = self.running();
             match running.get(&key) {
-                // One whose task was lost has nobody to answer it.
+                // A request whose task was lost would never complete.
                 Some(answer) if answer.has_changed().is_ok() => answer.clone(),
                 Some(_) | None => {
                     let (tell, answer) = watch::channel(None);

@@ -1,30 +1,30 @@
-//! Whether an upstream is asked what a tag names, and who waits for the answer. Pure.
+//! Decides whether a tag is revalidated with the upstream, and whether the client waits for that. Pure.
 
 use std::time::Duration;
 
 use crate::directory::Freshness;
 
-/// What is known of a tag here.
+/// The cached state of a tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Known {
-    /// Whether what it named last can be served.
+    /// Whether its last known manifest can be served.
     pub(super) is_here: bool,
-    /// How long ago the upstream said so.
+    /// The time since the upstream confirmed it.
     pub(super) age: Duration,
-    /// Whether it never names anything else.
+    /// Whether the tag is immutable.
     pub(super) is_immutable: bool,
 }
 
-/// What is to be done at a pull.
+/// The action to take on a pull.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Plan {
-    /// What is here is served.
+    /// Serve the cached copy.
     Serve,
-    /// What is here is served, and the upstream asked for the next pull.
+    /// Serve the cached copy, and revalidate it for the next pull.
     ServeAndAsk,
-    /// The upstream is asked; what is here is served if it does not answer soon.
+    /// Ask the upstream, and serve the cached copy if it does not respond soon.
     Ask,
-    /// It is not here, and is not to be fetched.
+    /// The tag is not cached, and must not be fetched.
     Nothing,
 }
 

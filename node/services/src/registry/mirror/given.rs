@@ -1,8 +1,9 @@
-//! For which registry an operator's files of credentials are. One that names no registry is for the one with which it was used
-//! first, whatever its upstream is said to be later: who may change an upstream has no claim to its password.
-//! Every file is also bound to the [`Exposure`] of its first use; the operator widens that in `NAME.allow` beside it.
+//! Binds each of the operator's credential files to a registry. A file that names no registry is bound to the one it
+//! was first used with, even if its upstream changes later: the right to edit an upstream gives no access to its
+//! password. Every file is also bound to the [`Exposure`] of its first use; the operator widens that in `NAME.allow`
+//! beside it.
 //!
-//! State: [`Given`] owns what is known of each file, and writes it down before it counts.
+//! State: [`Given`] owns the bindings, and stores each before it takes effect.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -16,10 +17,10 @@ use crate::directory::UpstreamEntry;
 use crate::proxy::{RemoteOrigin, UpstreamError, read_credentials};
 use storage::note::Note;
 
-/// What the note is called.
+/// The name of the state file.
 const NAME: &str = "logins";
 
-/// By the name of the file: the registry it is for. By [`exposure_key`]: the settings it is for.
+/// Maps a file's name to its registry, and its [`exposure_key`] to its settings.
 #[derive(Debug)]
 pub(super) struct Given {
     note: Note,
@@ -32,7 +33,7 @@ fn exposure_key(name: &str) -> String {
 }
 
 impl Given {
-    /// What was written down last. Blocks on the disk.
+    /// Loads the stored bindings. Blocks on the disk.
     pub(super) fn open(beside: &Note) -> Self {
         let note = beside.beside(NAME);
         let known = note.read().unwrap_or_else(|error| {
@@ -53,14 +54,15 @@ impl Given {
 }
 
 impl Mirror {
-    /// Notes where a file of credentials is used before its upstream is changed or gone.
+    /// Binds a credential file before its upstream is changed or deleted.
     pub(in crate::registry) async fn settle_login(&self, upstream: &governed::Upstream) {
         self.0.given_for(upstream).await;
     }
 }
 
 impl Inner {
-    /// [`Inner::given_for`], refused when the upstream's settings would show the login to more than the operator allowed.
+    /// Like [`Inner::given_for`], but fails if the upstream's settings would expose the login further than the operator
+    /// allowed.
     pub(super) async fn file_login_for(
         &self,
         upstream: &governed::Upstream,
@@ -88,7 +90,7 @@ impl Inner {
         Err(UpstreamError::Credentials { host: origin.host().into(), cause })
     }
 
-    /// For which registry the file or helper of an upstream is: the one it was used with first, which may be now.
+    /// Returns the registry that an upstream's file or helper is bound to, and binds it on first use.
     async fn given_for(&self, upstream: &governed::Upstream) -> Option<RemoteOrigin> {
         operators(upstream, &self.parts.own, &*self.parts.fs)?;
         if self.given.exposure(&upstream.name).is_some() {
@@ -110,7 +112,7 @@ impl Inner {
         self.given.of(&upstream.name)
     }
 
-    /// The same for all upstreams that have a file.
+    /// Binds the files of all upstreams that have one.
     pub(super) async fn settle_logins(&self) {
         if self.parts.own.credentials.is_none() {
             return;

@@ -1,4 +1,4 @@
-//! Looks after the caches: writes down what they hold, has the store keep it, and lets go of what there is no room for.
+//! Cache maintenance: saves the index, renews the store's leases on cached content, and evicts when space runs out.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,19 +13,19 @@ use crate::directory::ProxySettings;
 use crate::policy::rights::matches;
 use storage::store::StoreError;
 
-/// How long the store keeps what is in a cache without being told again: longer than a machine is switched off.
+/// The lease on cached content in the store. It is longer than a machine stays switched off.
 const KEPT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// It is told again when less than this is left.
+/// A lease is renewed when less than this is left.
 const AGAIN: Duration = Duration::from_secs(180 * 24 * 60 * 60);
-/// Seconds between two times that what the caches hold is written down.
+/// The seconds between two writes of the index.
 const WRITTEN_EVERY: u64 = 30;
-/// How often room is made in one turn while the disk stays short of it.
+/// The most eviction rounds in one pass while the disk stays short of space.
 const ROUNDS: usize = 8;
-/// Most pieces the store is told of in one turn.
+/// The most leases renewed in one pass.
 const TURN: usize = 1000;
 
 impl Mirror {
-    /// One turn: to be taken now and then. `last`: the store closes after it.
+    /// Runs one maintenance pass; call it periodically. `last`: the store closes after it.
     pub async fn look_after(&self, last: bool) {
         let inner = &self.0;
         let now = inner.parts.clock.monotonic().as_secs();
@@ -34,7 +34,8 @@ impl Mirror {
             inner.write_at.store(now + WRITTEN_EVERY, Ordering::Relaxed);
             let changes = inner.changes.swap(0, Ordering::Relaxed);
             if inner.write().await {
-                // Not before: of what is not written down nobody knows after a crash, and it should not stay for long.
+                // Only after the write: content missing from the saved index is unknown after a crash, and should not
+                // stay long.
                 if let Err(error) = inner.extend().await {
                     tracing::warn!(%error, "the leases of cached content can't be extended");
                 }
@@ -48,7 +49,7 @@ impl Mirror {
 }
 
 impl Inner {
-    /// Writes down what the caches hold; whether that worked.
+    /// Writes the index to its file. Returns whether that succeeded.
     pub(super) async fn write(self: &Arc<Self>) -> bool {
         let this = Arc::clone(self);
         let written = self.parts.scope.run_blocking("write what the caches hold", move || {
@@ -69,7 +70,7 @@ impl Inner {
         let now = self.parts.clock.now();
         let until = now.plus(KEPT);
         let lapsing = self.shelf().lapsing(now.plus(AGAIN), TURN);
-        // What a project had that is gone is let go of when room is made.
+        // The content of a deleted project is dropped by the eviction.
         for lapsing in lapsing.into_iter().filter(|lapsing| self.proxied(&lapsing.project).is_some()) {
             let mut is_here = false;
             for repository in &lapsing.repositories {
@@ -79,14 +80,14 @@ impl Inner {
             if is_here {
                 self.shelf().kept(&lapsing.project, &lapsing.digest, until);
             } else if self.parts.fetch.running() == 0 {
-                // It did not come, or somebody removed it.
+                // It never arrived, or was removed.
                 self.shelf().gone(&lapsing.project, &lapsing.digest);
             }
         }
         Ok(())
     }
 
-    /// How a project that is a cache is set.
+    /// Returns a proxy project's settings.
     fn proxied(&self, project: &ScopeId) -> Option<Arc<ProxySettings>> {
         self.parts.directory.read(|book| book.project_of(project)?.proxied.clone())
     }
@@ -126,7 +127,7 @@ impl Inner {
         }
     }
 
-    /// Sees to it that all caches together have at most so many bytes: each gives its part of what is too much.
+    /// Evicts until all caches together hold at most `most` bytes. Each gives up its share of the excess.
     async fn shrink(&self, most: u64) {
         let held = self.shelf().all_bytes();
         if held <= most {
@@ -142,9 +143,10 @@ impl Inner {
         }
     }
 
-    /// Gives room back while the disk is short of it, whatever the caches may take: before anybody's push is refused.
+    /// Evicts while the disk is short of space, regardless of the caches' limits, so that this happens before a push is
+    /// rejected.
     async fn relieve(&self) {
-        // What others hold too frees nothing, and how much went is known only from the disk.
+        // Evicting shared content frees nothing, and only the disk shows how much was freed.
         for _ in 0..ROUNDS {
             let (short, held) = (self.parts.store.short_of_room(), self.shelf().all_bytes());
             if short == 0 || held == 0 {
@@ -177,7 +179,7 @@ impl Inner {
     }
 }
 
-/// Which tags of a project stay: patterns of `repository:tag`.
+/// Returns a predicate for a project's pinned tags, from patterns of `repository:tag`.
 pub(super) fn pinned(proxied: &ProxySettings) -> impl Fn(&RepositoryName, &Tag) -> bool + '_ {
     move |repository, tag| {
         let paths = std::iter::once(repository.path()).chain(crate::directory::short_hub_path(repository.path()));

@@ -1,4 +1,4 @@
-//! Lists of upstreams: tags, and what refers to a manifest. Without the upstream they are what is known here.
+//! Tag and referrer lists of upstreams. If the upstream is unavailable, they come from the cache.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +13,10 @@ use crate::proxy::UpstreamError;
 use storage::meta::{Listing, Page, Referrer};
 
 impl Mirror {
-    /// Tags by name, of all upstreams and those known here. `None`: nobody knows such a repository.
+    /// Lists the tags of all upstreams and of the cache, by name. `None`: the repository is unknown everywhere.
     ///
     /// # Errors
-    /// [`MirrorError`] when no upstream answers and none are known here.
+    /// [`MirrorError`] if no upstream responds and no tags are cached.
     pub(in crate::registry) async fn tags(
         &self,
         place: &ProxiedRepository,
@@ -29,7 +29,7 @@ impl Mirror {
             place.repositories().flat_map(|name| self.0.shelf().tags((place.scope, name), after, limit)).collect()
         };
         let (mut known, mut more) = (!here("", 1).is_empty(), false);
-        // What follows the end of a page that has more is not complete.
+        // The merged list is incomplete past the end of any page that has a next page.
         let mut whole_to: Option<Tag> = None;
         let mut all = here(last.unwrap_or_default(), page.limit.saturating_add(1));
         let mut why = None;
@@ -64,8 +64,8 @@ impl Mirror {
         Ok(Some(Listing { items, more }))
     }
 
-    /// What refers to a manifest. Kept as an index under the tag that the specification has for it, so that signatures are
-    /// found when the upstream is not.
+    /// Lists a manifest's referrers. They are cached as an index under the specification's referrers tag, so that
+    /// signatures are found while the upstream is unreachable.
     pub(in crate::registry) async fn referrers(
         &self,
         place: &ProxiedRepository,
@@ -75,7 +75,7 @@ impl Mirror {
         if !place.proxied.referrers {
             return Ok(Vec::new());
         }
-        // The list is cached, and would open the manifests that it names.
+        // The list would be cached, and would make the manifests that it names fetchable.
         if place.only_prefetched && self.0.local(place, subject).await?.is_none() {
             return Err(MirrorError::Pinned);
         }

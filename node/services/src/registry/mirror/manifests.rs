@@ -1,4 +1,4 @@
-//! Manifests of upstreams: from here when they are here, else asked for once for all who want them.
+//! Manifests of upstreams: served from the cache, or else fetched once for all concurrent clients.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,38 +20,38 @@ use storage::store::StoreError;
 /// A cached manifest of this size is parsed off the threads that serve pulls, and only a few at a time.
 const LARGE: u64 = 256 << 10;
 
-/// What a question to the upstreams brought.
+/// The result of a manifest request to the upstreams.
 #[derive(Clone, Debug)]
 pub(super) struct Brought {
     pub(super) digest: Digest,
-    /// `None`: it is what was known before.
+    /// `None`: the manifest is unchanged.
     pub(super) manifest: Option<StoredManifest>,
 }
 
 /// A manifest that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MirroredManifest {
-    /// All of it.
+    /// The whole manifest.
     Here(StoredManifest),
-    /// What an upstream says of it to who asks for no more.
+    /// The upstream's description of it, for a `HEAD` request.
     Described {
         /// Its digest.
         digest: Digest,
-        /// What it is.
+        /// Its media type.
         media_type: MediaType,
         /// Its length in bytes.
         size: u64,
     },
 }
 
-/// An answer for a client.
+/// A manifest response for a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Served {
-    /// What was found.
+    /// The manifest.
     pub found: MirroredManifest,
-    /// What whoever gets it should know.
+    /// A warning for the client.
     pub warning: Option<String>,
-    /// What a gate objects to, although it lets the manifest through.
+    /// A gate's objection that did not block the manifest.
     pub objection: Option<String>,
 }
 
@@ -79,19 +79,19 @@ impl From<StoredManifest> for Served {
     }
 }
 
-/// What a manifest is when only its bytes are known: those of OCI need not say so themselves.
+/// Parses a manifest without a known media type. OCI manifests need not declare theirs.
 pub(in crate::registry) fn read(bytes: &[u8]) -> Option<Manifest> {
     let kinds = [None, Some(ManifestKind::Image.media_type()), Some(ManifestKind::Index.media_type())];
     kinds.iter().find_map(|kind| Manifest::parse(bytes, kind.as_ref()).ok())
 }
 
-/// What a manifest names, with lengths.
+/// Returns the digests and sizes of a manifest's parts.
 pub(super) fn parts(manifest: &Manifest) -> Vec<(Digest, u64)> {
     manifest.blobs().chain(manifest.children()).map(|part| (part.digest, part.size)).collect()
 }
 
 impl Mirror {
-    /// What a reference names. `head`: no more of it is wanted than what it is.
+    /// Resolves a reference to a manifest. `head`: only its description is needed.
     pub(in crate::registry) async fn manifest(
         &self,
         place: &ProxiedRepository,
@@ -117,8 +117,8 @@ impl Mirror {
 }
 
 impl Inner {
-    /// A manifest that is in the cache, and wanted. One that the shelf lacks and has no room for is refused: gates would not know
-    /// its parts.
+    /// Reads a cached manifest and records the use. If the index lacks it and has no space, it is rejected, because
+    /// gates would not know its parts.
     pub(super) async fn local(
         &self,
         place: &ProxiedRepository,
@@ -135,7 +135,7 @@ impl Inner {
         Ok(None)
     }
 
-    /// Parses a manifest. A large one waits for its turn.
+    /// Parses a manifest. A large one waits for a slot.
     pub(super) async fn parse(&self, bytes: Bytes, media_type: MediaType) -> Option<Manifest> {
         let is_large = bytes.len() as u64 >= LARGE;
         let parse = move || Manifest::parse(&bytes, Some(&media_type)).ok();
@@ -156,14 +156,14 @@ impl Inner {
         })
     }
 
-    /// A manifest that is in the cache, held against its digest: now, or a while ago.
+    /// Reads a cached manifest that was verified against its digest, now or recently.
     pub(super) async fn read(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<Option<Arc<Read>>, MirrorError> {
         let store = &self.parts.store;
-        // Also of one that is known: it may have gone from this repository, or been found damaged.
+        // Check the row even for a manifest in memory: it may have been removed from this repository, or found damaged.
         let row = store.meta().blob(repository, digest).await.map_err(StoreError::from)?;
         let is_large = row.as_ref().is_some_and(|row| row.size >= LARGE);
         if row.is_none_or(|row| row.quarantined.is_some() || row.size > MAX_BYTES as u64) {
@@ -187,8 +187,8 @@ impl Inner {
         Ok(Some(read))
     }
 
-    /// What came of a question, to one who has `copy`. Who joined the question of another hears what that one did not know:
-    /// "the same" may be something he does not have.
+    /// Resolves a request's result for a caller that has `copy`. If the caller joined another's request, "unchanged"
+    /// may refer to a manifest that it does not have.
     pub(super) async fn given(
         self: &Arc<Self>,
         place: &ProxiedRepository,
@@ -202,12 +202,13 @@ impl Inner {
         if let Some(here) = self.local(place, &digest).await? {
             return Ok(here);
         }
-        // By digest nobody is told "the same".
+        // A request by digest never returns "unchanged".
         let brought = self.bring(place, &Reference::Digest(digest), None).await?;
         brought.manifest.ok_or_else(|| MirrorError::Absent(place.names()))
     }
 
-    /// Asks the upstreams, or joins who does. `known` is what it named last and can be served.
+    /// Requests a manifest from the upstreams, or joins a request in flight. `known` is the last digest, if it can be
+    /// served.
     pub(super) async fn bring(
         self: &Arc<Self>,
         place: &ProxiedRepository,
@@ -231,7 +232,7 @@ impl Inner {
         self.manifests.ask(&self.parts.scope, key, question).await?
     }
 
-    /// Asks one upstream after the other until one has it.
+    /// Tries the upstreams in order until one has the manifest.
     async fn question(
         self: &Arc<Self>,
         place: &ProxiedRepository,
@@ -275,7 +276,7 @@ impl Inner {
         trail.ended(Err(why))
     }
 
-    /// The entry of a question about a manifest among the recent downloads.
+    /// Adds a manifest request to the recent downloads.
     fn begin_transfer(&self, place: &ProxiedRepository, reference: &Reference) -> TransferTrail {
         let trail = self.parts.fetch.begin_transfer(TransferSubject {
             project: Some(place.scope),
@@ -292,7 +293,7 @@ impl Inner {
         trail
     }
 
-    /// What the first upstream that has it says of a manifest.
+    /// Returns a manifest's description from the first upstream that has it.
     pub(super) async fn described(
         self: &Arc<Self>,
         place: &ProxiedRepository,
@@ -313,7 +314,8 @@ impl Inner {
                 Ok(Some(said)) => {
                     // Only a failure ends the pull here. The download that follows has an entry of its own.
                     trail.forget();
-                    // Docker and containerd go on by digest: who asks for the tag next is to find what they pulled.
+                    // Docker and containerd continue by digest, and the next request for the tag should find what they
+                    // pulled.
                     if let Reference::Tag(tag) = reference {
                         self.named(place, tag, said.digest).await;
                     }
@@ -335,7 +337,7 @@ impl Inner {
         trail.ended(Err(why))
     }
 
-    /// Puts a manifest into the cache. Without room it is served all the same.
+    /// Caches a manifest. If there is no space, it is still served.
     async fn keep(
         self: &Arc<Self>,
         place: &ProxiedRepository,
@@ -362,7 +364,7 @@ impl Inner {
         }
     }
 
-    /// The store keeps only what the shelf takes.
+    /// Stores a manifest only if the index accepts it.
     async fn try_cache(
         &self,
         place: &ProxiedRepository,
@@ -378,7 +380,7 @@ impl Inner {
         let (store, whose) = (&self.parts.store, (&place.repository, place.scope));
         let is_kept = store.cache(whose, digest, bytes.clone(), self.act()).await?;
         let Some(read) = read.filter(|_| is_kept) else { return Ok(()) };
-        // Others may have taken the room meanwhile.
+        // Concurrent requests may have taken the space.
         if let Err(crowded) = self.wanted(place.whose(), &read) {
             store.drop_cached(whose, digest).await?;
             return Err(crowded.into());
@@ -387,7 +389,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Notes what a tag names, now that an upstream said so.
+    /// Records the digest that an upstream just reported for a tag.
     async fn named(self: &Arc<Self>, place: &ProxiedRepository, tag: &Tag, digest: Digest) {
         let before = self.last(place, tag).await.ok().flatten().map(|before| before.digest);
         let has_moved = self.note(|shelf, _| shelf.move_tag(place.whose(), tag, before, digest));
@@ -402,15 +404,15 @@ impl Inner {
     }
 }
 
-/// What an upstream says of a reference.
+/// An upstream's response for a reference.
 enum Said {
-    /// It names what is known, which has this length.
+    /// It still names the known digest, which has this size.
     Same(Digest, u64),
-    /// It names this.
+    /// It names this manifest.
     Here(VerifiedManifest),
 }
 
-/// Asks with one cheap request where the answer is likely to be the old one.
+/// Queries an upstream, with one cheap request if the manifest is likely to be unchanged.
 async fn ask(
     client: &UpstreamClient,
     place: &ProxiedRepository,
@@ -421,7 +423,7 @@ async fn ask(
     if let Some(known) = known {
         match client.head(&place.remote, reference).await? {
             Some(said) if said.digest == known => return Ok(Some(Said::Same(known, said.size))),
-            // By digest: between two questions a tag may move.
+            // Fetch by digest, since a tag may move between two requests.
             Some(said) => exact = Reference::Digest(said.digest),
             None => return Ok(None),
         }
@@ -432,7 +434,7 @@ async fn ask(
     })
 }
 
-/// Of two reasons the one that leaves more hope: who was not reached may have it.
+/// Chooses between two errors, preferring a transient one: an unreachable upstream may have the manifest.
 fn worse(known: MirrorError, error: UpstreamError) -> MirrorError {
     let was_passing = matches!(&known, MirrorError::Upstream(before) if before.is_passing());
     if was_passing && !error.is_passing() { known } else { MirrorError::Upstream(error) }

@@ -1,14 +1,14 @@
-//! Content of other registries, as projects that stand for them serve it: what is here is served from here, what is not is
-//! taken from upstream once and kept.
+//! The proxy cache: serves the content of other registries through proxy projects. Cached content is served locally;
+//! anything else is fetched from the upstream once and cached.
 //!
-//! A tag is asked for as the project says (`freshness`); what an upstream said of it is an observation
-//! ([`protocol::record::governed::ObservedTag`]), never a tag. Manifests and blobs are the upstream's, byte for byte.
-//! An upstream that does not answer, or not soon, breaks no pull of what is here; whoever gets an older answer is told
-//! so.
+//! Tags are revalidated as the project specifies (`freshness`). An upstream's response for a tag is stored as an
+//! observation ([`protocol::record::governed::ObservedTag`]), never as a tag. Manifests and blobs are the upstream's,
+//! byte for byte. A slow or unresponsive upstream does not break pulls of cached content; a stale response carries a
+//! warning.
 //!
-//! State: [`Mirror`] owns the clients of upstreams, the questions that are on, what was asked when, and the `Shelf`: what
-//! its caches hold. The shelf is written to a file now and then. What a crash loses of it is noted again when it is wanted, or
-//! let go of by the store a day later.
+//! State: [`Mirror`] owns the upstream clients, the requests in flight, the revalidation times, and the cache index
+//! (`Shelf`). The index is written to a file periodically. Entries lost in a crash are added again on their next use,
+//! or the store drops their content a day later.
 
 mod blobs;
 mod clients;
@@ -73,35 +73,35 @@ pub use self::prefetch::Prefetched;
 pub(super) use self::shelf::Image;
 pub use self::tags::Plan;
 
-/// How long somebody waits for an upstream while what he wants is here.
+/// The time a client waits for an upstream when a cached copy exists.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// How long a tag is not asked for again in the background, when that brought nothing: an upstream that is away is not asked
-/// at every pull.
+/// The pause after a failed background revalidation of a tag, so that an offline upstream is not contacted on every
+/// pull.
 const BACKGROUND: Duration = Duration::from_secs(5);
-/// How long "there is no such thing" is believed.
+/// The time that a "not found" result is cached.
 const ABSENT: Duration = Duration::from_secs(20);
-/// Most things that are known to be absent, and most tags of which is known when they were asked for.
+/// The most cached "not found" results, and the most tags with a known revalidation time.
 const MOST_KNOWN: usize = 100_000;
 
-/// Why an upstream's content can't be had.
+/// A failure to serve an upstream's content.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum MirrorError {
     /// No upstream has it.
     #[error("the content is not cached, and {0} has nothing of that name")]
     Absent(String),
-    /// The project does not take it.
+    /// The project's patterns exclude it.
     #[error("the project does not take {0} from its upstream: its filters exclude it")]
     NotTaken(String),
-    /// It is not here, and is not fetched by itself.
+    /// It is not cached, and is not fetched on demand.
     #[error("the project serves only prefetched images: fetch this one with `portolan prefetch`")]
     Pinned,
-    /// An upstream can't be asked, or does not answer.
+    /// An upstream is unusable or does not respond.
     #[error("the content is not cached and can't be fetched: {0}")]
     Upstream(#[from] UpstreamError),
-    /// It began to come and did not end, or was not what its name says.
+    /// The download broke off, or did not match its digest.
     #[error("the content is not cached, and its download failed: {0}")]
     Broken(String),
-    /// This node.
+    /// A local error on this node.
     #[error("the content can't be stored or read here: {0}")]
     Here(String),
 }
@@ -142,47 +142,47 @@ impl From<LostTask> for MirrorError {
     }
 }
 
-/// What a mirror is made of.
+/// The dependencies of the proxy cache.
 #[derive(Debug)]
 pub struct OpenMirror {
-    /// Where content is.
+    /// The content store.
     pub store: Arc<Store>,
-    /// Which projects stand for what.
+    /// The directory, which maps projects to upstreams.
     pub directory: Arc<Directory>,
-    /// What brings blobs.
+    /// The blob downloader.
     pub fetch: Fetch,
-    /// Time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Randomness.
+    /// The source of randomness.
     pub entropy: Arc<dyn Entropy>,
     /// The disk.
     pub fs: Arc<dyn FileSystem>,
-    /// The way out.
+    /// The network for outbound connections.
     pub network: Arc<dyn Network>,
-    /// Where its work runs.
+    /// The task scope for its work.
     pub scope: TaskScope,
-    /// What this node knows of upstreams.
+    /// This node's local upstream settings.
     pub own: LocalUpstreamSettings,
-    /// Most bytes of all caches; `None`: as much as there is room.
+    /// The size limit of all caches in bytes; `None`: limited only by disk space.
     pub most: Option<u64>,
-    /// Where the shelf is written.
+    /// The file that stores the cache index.
     pub note: Note,
 }
 
-/// See the module. Cheap to clone.
+/// The proxy cache of a node. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Mirror(Arc<Inner>);
 
-/// A repository of a project, whatever that project's name means later, and a tag or digest in it as text.
+/// A project's scope (which is unaffected by reuse of its name), a repository, and a tag or digest as text.
 type Key = (ScopeId, RepositoryName, String);
 
 /// A tag of such a repository.
 type TagKey = (ScopeId, RepositoryName, Tag);
 
-/// What was asked of tags, and when.
+/// The last revalidation of each tag.
 type Asked = BTreeMap<TagKey, Checked>;
 
-/// What an upstream said of a tag.
+/// An upstream's last response for a tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Checked {
     digest: Digest,
@@ -195,28 +195,28 @@ struct Inner {
     clients: Clients,
     given: Given,
     asked: Mutex<Asked>,
-    /// Which tags were asked for without anybody waiting, and until when that is enough, in monotonic time.
+    /// Tags revalidated in the background, each with the monotonic time until which that is not repeated.
     background: Mutex<BTreeMap<TagKey, Duration>>,
     verified: Verified,
-    /// Turns to read a large cached manifest.
+    /// Slots for parsing large cached manifests.
     parsing: Arc<tokio::sync::Semaphore>,
     shares: Shares,
-    /// What is known to be absent, until a monotonic time.
+    /// Cached "not found" results, each with its monotonic expiry.
     absent: Mutex<BTreeMap<Key, (Duration, MirrorError)>>,
     manifests: Flights<Key, Result<manifests::Brought, MirrorError>>,
     shelf: Mutex<Shelf>,
-    /// Counts changes of the shelf.
+    /// Counts changes of the index.
     changes: AtomicU64,
-    /// Whether it has manifests that are not written down.
+    /// Whether the index has unsaved manifests.
     unwritten: AtomicBool,
-    /// When it is written next, in monotonic seconds.
+    /// The time of the index's next write, in monotonic seconds.
     write_at: AtomicU64,
     numbers: Numbers,
-    /// How many tags were written for all sites in which hour of monotonic time, by party.
+    /// The current hour of monotonic time, and each tenant's number of tag records written for all sites in it.
     told: Mutex<(u64, HashMap<Party, u32>)>,
 }
 
-/// What was done so far.
+/// The cache's counters.
 #[derive(Debug, Default)]
 struct Numbers {
     uses: usage::Uses,
@@ -224,34 +224,34 @@ struct Numbers {
     evicted: AtomicU64,
 }
 
-/// How the caches do.
+/// Cache statistics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Requests answered from here.
+    /// Requests served from the cache.
     pub hits: u64,
     /// Requests for which an upstream was needed.
     pub misses: u64,
-    /// Requests answered with what an upstream could not confirm.
+    /// Requests served with content that an upstream could not confirm.
     pub stale: u64,
-    /// Bytes given to clients of what is an upstream's.
+    /// Bytes of upstream content served to clients.
     pub served: u64,
-    /// Bytes taken from upstreams.
+    /// Bytes fetched from upstreams.
     pub fetched: u64,
     /// Requests to upstreams.
     pub requests: u64,
-    /// Bytes that went for want of room.
+    /// Bytes evicted for lack of space.
     pub evicted: u64,
     /// Bytes in the caches.
     pub held: u64,
-    /// How each upstream does that was asked, by name.
+    /// The statistics of each upstream that was used, by name.
     pub upstreams: Vec<(String, UpstreamStatistics)>,
 }
 
-/// A repository that stands for one of other registries.
+/// A repository that proxies one of other registries.
 #[derive(Clone, Debug)]
 pub(super) struct ProxiedRepository {
     pub(super) repository: RepositoryName,
-    /// The short name of the same repository: a cache may have taken something under it.
+    /// The short name of the same repository, under which content may have been cached.
     pub(super) short: Option<RepositoryName>,
     /// Without `short`: see [`crate::directory::DirectorySnapshot::names_at_hub`].
     names_at_hub: Option<[RepositoryName; 2]>,
@@ -259,21 +259,21 @@ pub(super) struct ProxiedRepository {
     pub(super) scope: ScopeId,
     pub(super) proxied: Arc<ProxySettings>,
     pub(super) upstreams: Vec<UpstreamEntry>,
-    /// Whose share of the upstreams is used: the caller's, or else the project's.
+    /// The tenant charged for upstream requests: the caller, or else the project.
     pub(super) party: Party,
     /// Whether only prefetched images are served. A prefetch clears it.
     only_prefetched: bool,
-    /// Whether somebody only looks at the content. That is no pull, and keeps nothing in the cache for longer.
+    /// Whether the content is only inspected. That is not a pull, and does not delay eviction.
     pub(super) is_look: bool,
 }
 
 impl ProxiedRepository {
-    /// The same repository for requests that are no pull.
+    /// The same repository for requests that are not pulls.
     pub(super) fn for_look(self) -> Self {
         Self { is_look: true, ..self }
     }
 
-    /// A tag or digest in it, as questions are kept by.
+    /// Returns the request key for a tag or digest in it.
     fn key(&self, reference: &Reference) -> Key {
         (self.scope, self.repository.clone(), reference.to_string())
     }
@@ -282,30 +282,30 @@ impl ProxiedRepository {
         (self.scope, self.repository.clone(), tag.clone())
     }
 
-    /// It, as caches know it.
+    /// Returns its key in the cache index.
     fn whose(&self) -> Whose<'_> {
         (self.scope, &self.repository)
     }
 
-    /// Its upstreams as people know them.
+    /// Returns its upstreams' names for messages.
     fn names(&self) -> String {
         let names: Vec<&str> = self.upstreams.iter().map(|upstream| upstream.name.as_str()).collect();
         if names.is_empty() { "its upstream, which was deleted,".into() } else { names.join(", ") }
     }
 
-    /// The names under which a cache may have something of it.
+    /// The names under which its content may be cached.
     pub(super) fn repositories(&self) -> impl Iterator<Item = &RepositoryName> {
         std::iter::once(&self.repository).chain(&self.short)
     }
 
-    /// Whether the pattern of a rule that refuses images covers it, under any name that may bring the same image.
+    /// Whether the pattern of a rule that rejects images covers it, under any name that may yield the same image.
     pub(super) fn is_restricted_by(&self, pattern: &str) -> bool {
         self.repositories().chain(self.names_at_hub.iter().flatten()).any(|name| matches(pattern, name.path()))
     }
 
     pub(super) fn taken(&self) -> Result<(), MirrorError> {
         let remote = self.remote.as_str();
-        // Whoever wrote a pattern may have meant either name.
+        // A pattern's author may have meant either name.
         let names = || std::iter::once(remote).chain(self.short.as_ref().map(RepositoryName::path));
         let meets = |patterns: &[String]| patterns.iter().any(|pattern| names().any(|name| matches(pattern, name)));
         let allowed = match &self.proxied.expression {
@@ -318,7 +318,7 @@ impl ProxiedRepository {
 }
 
 impl Mirror {
-    /// A mirror with what its caches held when it was written last. Blocks on the disk.
+    /// Opens the cache with its last saved index. Blocks on the disk.
     #[must_use]
     pub fn open(parts: OpenMirror) -> Self {
         let shelf = parts.note.read().unwrap_or_else(|error| {
@@ -351,8 +351,8 @@ impl Mirror {
         }))
     }
 
-    /// Of what a repository stands for; `None`: it is its own. One with two names gets the whole one first, so that patterns,
-    /// lists and the store know one repository.
+    /// Resolves a proxied repository; `None` if it is not in a proxy project. A repository with two names gets the full
+    /// one first, so that patterns, lists and the store see one repository.
     pub(super) fn place(&self, repository: &RepositoryName) -> Option<ProxiedRepository> {
         self.0.parts.directory.read(|book| {
             let project = book.project(&repository.project())?;
@@ -380,13 +380,13 @@ impl Mirror {
         })
     }
 
-    /// The client of an upstream, for the requests of one party.
+    /// Returns an upstream's client for the requests of one tenant.
     pub(super) async fn client(&self, upstream: &UpstreamEntry, party: Party) -> Result<UpstreamClient, UpstreamError> {
         self.0.client(upstream, party).await
     }
 
-    /// Whether an upstream answers that may not be known yet. `is_known`: it is one as it is, which may see what the operator
-    /// has for it.
+    /// Checks that an upstream responds, even one that is not saved yet. `is_known`: it is a saved upstream without
+    /// changes, which may use the operator's credentials.
     pub(super) async fn ping(
         &self,
         is: &governed::Upstream,
@@ -415,23 +415,23 @@ impl Mirror {
         !found.is_empty() && found.into_iter().all(ground::egress::block::is_private)
     }
 
-    /// By what this node logs in at an upstream has changed.
+    /// Drops an upstream's client after its login changed.
     pub(super) fn close(&self, id: u32) {
         self.0.clients.close(id);
     }
 
-    /// Why the last request to an upstream failed; `None`: it did not.
+    /// Returns the error of the last request to an upstream; `None` if it did not fail.
     pub(super) fn last_error(&self, upstream: &UpstreamEntry) -> Option<UpstreamError> {
         self.0.clients.open(upstream)?.last_error()
     }
 
-    /// How upstreams do that were asked.
+    /// Returns the statistics of the upstreams that were used.
     #[must_use]
     pub fn standings(&self) -> Vec<(UpstreamEntry, UpstreamStatistics)> {
         self.0.clients.standings()
     }
 
-    /// How the caches do.
+    /// Returns the cache statistics.
     #[must_use]
     pub fn totals(&self) -> Totals {
         let (numbers, standings) = (&self.0.numbers, self.standings());
@@ -457,7 +457,7 @@ impl Inner {
         self.shelf.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes something on the shelf, which is written again soon.
+    /// Updates the index and marks it to be saved soon.
     fn note<T>(&self, note: impl FnOnce(&mut Shelf, Timestamp) -> T) -> T {
         let noted = note(&mut self.shelf(), self.parts.clock.now());
         self.changes.fetch_add(1, Ordering::Relaxed);
@@ -495,7 +495,7 @@ impl Inner {
         }
     }
 
-    /// Whether it was found to be absent just now.
+    /// Returns a recently cached "not found" result.
     fn known_absent(&self, key: &Key) -> Option<MirrorError> {
         let now = self.parts.clock.monotonic();
         let absent = self.absent.lock().unwrap_or_else(PoisonError::into_inner);
@@ -518,7 +518,7 @@ impl Inner {
         let mut absent = self.absent.lock().unwrap_or_else(PoisonError::into_inner);
         if absent.len() >= MOST_KNOWN {
             absent.retain(|_, (until, _)| *until > now);
-            // Else every further name would scan them all. It costs a question each.
+            // Otherwise every further name would scan them all. Each dropped entry costs one request.
             if absent.len() > MOST_KNOWN / 2 {
                 absent.clear();
             }

@@ -1,4 +1,4 @@
-//! Content fetched ahead: all of an image, for the platforms of its project, with what refers to it.
+//! Prefetching: fetches a whole image for its project's platforms, with its referrers.
 
 use std::collections::BTreeSet;
 
@@ -12,14 +12,14 @@ use crate::registry::platforms::select_children;
 use storage::meta::StoredManifest;
 use storage::store::StoreError;
 
-/// Most manifests of one image: an index with its children and what refers to them.
+/// The most manifests of one image: an index, its children and their referrers.
 const MOST: usize = 1000;
 
 impl Mirror {
-    /// Fetches all of an image, whatever the project's freshness says.
+    /// Fetches a whole image, regardless of the project's freshness setting.
     ///
     /// # Errors
-    /// [`MirrorError`]; what came stays.
+    /// [`MirrorError`]; content fetched so far stays cached.
     pub(in crate::registry) async fn prefetch(
         &self,
         place: &ProxiedRepository,
@@ -67,7 +67,7 @@ impl Mirror {
         Ok(fetched)
     }
 
-    /// Three at a time: one waits for the uplink while another is written.
+    /// Fetches a manifest's blobs three at a time, so that one waits for the uplink while another is written.
     async fn fetch_blobs(
         &self,
         place: &ProxiedRepository,

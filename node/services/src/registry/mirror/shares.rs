@@ -1,7 +1,7 @@
-//! What a project takes of upstreams at most: so many blobs at once, so many bytes a second, all of its clients together.
-//! What an upstream as a whole is asked for is bounded in `proxy`.
+//! Per-project limits on upstream use, for all its clients together: concurrent blobs and bytes per second. The limits
+//! of an upstream as a whole are in `proxy`.
 //!
-//! State: [`Shares`] owns the share of each project that took something since its limits were set.
+//! State: [`Shares`] owns the share of each project that has fetched since its limits were set.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -16,7 +16,7 @@ use crate::fetch::SourceError;
 use crate::proxy::{UpstreamThrottle, UpstreamTimeouts};
 use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
 
-/// The limits of one project, and what is taken under them.
+/// The limits of one project, and their current use.
 #[derive(Debug)]
 pub(super) struct Share {
     most: Option<u32>,
@@ -25,7 +25,7 @@ pub(super) struct Share {
     pace: Mutex<UpstreamThrottle>,
 }
 
-/// The right to take one blob; it ends with this.
+/// A slot for fetching one blob, released on drop.
 #[derive(Debug)]
 pub(super) struct Turn(#[expect(dead_code, reason = "held, not read")] Option<WorkSlot>);
 
@@ -36,7 +36,7 @@ impl Share {
         Self { most, speed, turns: WorkSlots::new(WorkLimits::for_pulls(turns, turns)), pace }
     }
 
-    /// Waits until one more blob may be taken: parties take turns, and nobody waits for ever.
+    /// Waits for a slot to fetch a blob. Tenants are queued fairly, with a timeout.
     pub(super) async fn turn(&self, clock: &dyn Clock, party: Party) -> Result<Turn, SourceError> {
         let Some(most) = self.most else { return Ok(Turn(None)) };
         tokio::select! {
@@ -50,7 +50,7 @@ impl Share {
         }
     }
 
-    /// Notes bytes that came, and says how long to wait for the next.
+    /// Counts received bytes, and returns the time to wait before the next.
     pub(super) fn take(&self, now: Duration, bytes: usize) -> Duration {
         self.pace.lock().unwrap_or_else(PoisonError::into_inner).take(now, bytes as u64)
     }
@@ -60,7 +60,7 @@ impl Share {
 pub(super) struct Shares(Mutex<BTreeMap<ProjectName, Arc<Share>>>);
 
 impl Shares {
-    /// The share of a project as it is set now. What was begun under other limits ends under those.
+    /// Returns a project's share for its current settings. Downloads started under other limits finish under those.
     pub(super) fn of(&self, project: ProjectName, is: &ProxySettings) -> Arc<Share> {
         let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(share) =
@@ -68,7 +68,7 @@ impl Shares {
         {
             return Arc::clone(share);
         }
-        // Those nobody uses begin anew when they are wanted.
+        // Unused shares are recreated on demand.
         shares.retain(|_, share| Arc::strong_count(share) > 1);
         let share = Arc::new(Share::new(is.connections, is.speed));
         shares.insert(project, Arc::clone(&share));

@@ -1,8 +1,8 @@
-//! What a cache holds, when and how often it was wanted, and what goes first when there is no room. Pure: it moves no
+//! The cache index: the cached content, the time and number of its uses, and the eviction order. Pure: it moves no
 //! bytes. The keeper owns the one [`Shelf`] of a node.
 //!
-//! An image is wanted as a whole: whoever pulls a manifest makes what it names as fresh as the manifest, though his client may
-//! have most of it already. So no image that is in use loses a layer.
+//! An image is used as a whole: pulling a manifest makes its parts as fresh as the manifest, even if the client already
+//! has most of them. So no image in use loses a layer.
 
 mod history;
 mod images;
@@ -23,38 +23,38 @@ use pairs::Pairs;
 pub(super) use room::PROJECT_ENTRIES;
 use room::{MANY_PARTS, TAG_ENTRIES};
 
-/// How much longer something stays for each time it was wanted twice as often.
+/// The extra retention for each doubling of an item's use count.
 const FOR_USE: u64 = 24 * 60 * 60 * 1000;
-/// More than this counts no more.
+/// The cap on the use count in the eviction score.
 const MOST_USE: u32 = 1 << 10;
-/// How often the parts of a large manifest are made as fresh as it is, however often it is pulled.
+/// The minimum interval between refreshes of a large manifest's parts, however often it is pulled.
 const REFRESH_EVERY: Duration = Duration::from_secs(60);
-/// Evicting goes on a little further than needed, so that the next pull need not evict again: a part of 16.
+/// Eviction frees an extra sixteenth, so that the next pull need not evict again.
 const AHEAD: u64 = 16;
 
-/// A piece of content in a cache.
+/// A cached blob or manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Item {
     size: u64,
     used: Timestamp,
     uses: u32,
-    /// Until when the store was told to keep it.
+    /// The end of its lease in the store.
     kept: Timestamp,
-    /// Where it is.
+    /// The repositories that have it.
     repositories: BTreeSet<RepositoryName>,
-    /// When it came.
+    /// The time it was cached.
     since: Timestamp,
-    /// What it names, if it is a manifest, with lengths.
+    /// A manifest's parts, with their sizes.
     parts: Vec<(Digest, u64)>,
-    /// What it speaks about, if it is a manifest that does.
+    /// A manifest's subject, if it has one.
     subject: Option<Digest>,
-    /// When its parts were last made as fresh as it, if it is a large manifest.
+    /// For a large manifest, the time its parts were last refreshed.
     #[serde(skip)]
     refreshed: Option<Timestamp>,
 }
 
 impl Item {
-    /// Who has the least goes first.
+    /// The eviction score. The lowest is evicted first.
     fn worth(&self) -> u64 {
         self.used.0.saturating_add(u64::from(self.uses.clamp(1, MOST_USE).ilog2()) * FOR_USE)
     }
@@ -64,39 +64,39 @@ impl Item {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Rack {
     items: BTreeMap<Digest, Item>,
-    /// What tags named last.
+    /// The last known digest of each tag.
     tags: BTreeMap<(RepositoryName, Tag), Digest>,
     /// Stored apart from the rest, where 0.3.0 does not look.
     #[serde(skip)]
     histories: TagHistories,
-    /// The manifests that name something, with the length that each gives.
+    /// The manifests that reference each part, with the size that each states.
     #[serde(skip)]
     named_by: Pairs<Digest, Digest, u64>,
-    /// The manifests that speak about something.
+    /// The referrers of each manifest.
     #[serde(skip)]
     referrers: Pairs<Digest, Digest>,
-    /// The tags that name something.
+    /// The tags of each manifest.
     #[serde(skip)]
     tagged: Pairs<Digest, (RepositoryName, Tag)>,
-    /// The items of each repository, so that a question about one does not scan the whole cache.
+    /// The items of each repository, so that a query for one does not scan the whole cache.
     #[serde(skip)]
     by_repository: BTreeMap<RepositoryName, BTreeSet<Digest>>,
     #[serde(skip)]
     bytes: u64,
-    /// The repositories of all items, counted.
+    /// The total number of repositories across all items.
     #[serde(skip)]
     links: usize,
-    /// The parts of all items, counted.
+    /// The total number of parts across all items.
     #[serde(skip)]
     parts: usize,
 }
 
-/// A cache has too many entries in memory to note a manifest now.
+/// A cache has too many entries in memory to add a manifest now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the index of this proxy cache is full until content has been evicted")]
 pub(super) struct Crowded;
 
-/// What a manifest says of something it names.
+/// A manifest's descriptor of one of its parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Named {
     /// Its length.
@@ -105,10 +105,10 @@ pub(super) struct Named {
     pub(super) by: Digest,
 }
 
-/// A repository and the project it is of, whose name may be another's later.
+/// A repository with its project's scope, since the project's name may be reused later.
 pub(super) type Whose<'a> = (ScopeId, &'a RepositoryName);
 
-/// Something that has to go.
+/// An item to evict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Victim {
     pub(super) project: ScopeId,
@@ -116,7 +116,7 @@ pub(super) struct Victim {
     pub(super) repositories: BTreeSet<RepositoryName>,
 }
 
-/// Something the store is to keep for longer.
+/// An item whose lease must be renewed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Lapsing {
     pub(super) project: ScopeId,
@@ -135,13 +135,13 @@ fn section<T: serde::de::DeserializeOwned + Default>(bytes: &mut &[u8]) -> T {
     section
 }
 
-/// Where the tags of a repository begin: no tag sorts before "0".
+/// Returns the key at which a repository's tags begin: no tag sorts before "0".
 fn first_tag(repository: &RepositoryName) -> Option<(RepositoryName, Tag)> {
     Some((repository.clone(), "0".parse().ok()?))
 }
 
 impl Rack {
-    /// The tags of a repository that name something.
+    /// Returns a repository's tags that point to a digest.
     fn tags_of<'a>(
         &'a self,
         repository: &'a RepositoryName,
@@ -227,7 +227,7 @@ impl Rack {
         }
     }
 
-    /// What these tags name, and all that belongs to it.
+    /// Returns the manifests of the pinned tags, with all their parts.
     fn pinned(&self, is_pinned: impl Fn(&RepositoryName, &Tag) -> bool) -> BTreeSet<Digest> {
         let tags = self.tags.iter().filter(|((repository, tag), _)| is_pinned(repository, tag));
         self.with_parts(tags.flat_map(|(name, digest)| self.earlier(name).iter().chain([digest])).copied().collect())
@@ -235,9 +235,8 @@ impl Rack {
 }
 
 impl Shelf {
-    /// As [`Shelf::to_bytes`] wrote it; an empty one for anything else: what is not known here is noted again when it is
-    /// wanted, and else the store lets go of it.
-    /// `scope`: that of the project that has a name.
+    /// Decodes the output of [`Shelf::to_bytes`]. Other input gives an empty index: unknown content is added again on
+    /// use, or else the store drops it. `scope` resolves a project's name.
     pub(super) fn from_bytes(
         mut bytes: &[u8],
         scope: impl Fn(&ProjectName) -> Option<ScopeId>,
@@ -262,13 +261,13 @@ impl Shelf {
         postcard::to_stdvec(&(none, &self.0, histories)).unwrap_or_default()
     }
 
-    /// Somebody wanted this blob.
+    /// Records a use of a blob.
     pub(super) fn blob(&mut self, (project, repository): Whose<'_>, digest: Digest, size: u64, now: Timestamp) {
         self.0.entry(project).or_default().note(repository, digest, size, now);
     }
 
-    /// Somebody wanted this manifest, which names these parts and may speak about another one. Whether that was not known.
-    /// It is noted with all its parts or not at all, because gates decide by them.
+    /// Records a use of a manifest with its parts and subject. Returns whether its parts are new to the index. It is
+    /// added with all its parts or not at all, because gates decide by them.
     pub(super) fn manifest(
         &mut self,
         (project, repository): Whose<'_>,
@@ -308,7 +307,7 @@ impl Shelf {
         Ok(is_new)
     }
 
-    /// What a tag names. A new one is left out while there is no room.
+    /// Records a tag's digest. A new tag is skipped while the index is full.
     pub(super) fn tag(&mut self, (project, repository): Whose<'_>, tag: &Tag, digest: Digest) {
         let name = (repository.clone(), tag.clone());
         let is_known = self.0.get(&project).is_some_and(|rack| rack.tags.contains_key(&name));
@@ -333,19 +332,19 @@ impl Shelf {
         tags.skip_while(|tag| tag.as_str() <= after).take(limit).cloned().collect()
     }
 
-    /// Whether a manifest of this repository names something, and what it says of it.
+    /// Returns a part's descriptor, if a manifest of this repository references it.
     pub(super) fn named(&self, (project, repository): Whose<'_>, digest: &Digest) -> Option<Named> {
         let rack = self.0.get(&project)?;
         let (by, size) = rack.named_by.of(*digest).find(|(by, _)| rack.is_in(repository, by))?;
         Some(Named { size: *size, by: *by })
     }
 
-    /// Whether a manifest that came to this project from its upstreams names something.
+    /// Whether a manifest that this project fetched from its upstreams references a digest.
     pub(super) fn names(&self, project: &ScopeId, digest: &Digest) -> bool {
         self.0.get(project).is_some_and(|rack| rack.named_by.of(*digest).next().is_some())
     }
 
-    /// Whether a project's cache has something.
+    /// Whether a project's cache has a digest.
     pub(super) fn has(&self, project: &ScopeId, digest: &Digest) -> bool {
         self.0.get(project).is_some_and(|rack| rack.items.contains_key(digest))
     }
@@ -355,7 +354,7 @@ impl Shelf {
         self.0.get(project).map_or(0, |rack| rack.bytes)
     }
 
-    /// Bytes of all caches. What two projects have counts twice.
+    /// Bytes of all caches. Content that two projects share counts twice.
     pub(super) fn all_bytes(&self) -> u64 {
         self.0.values().map(|rack| rack.bytes).sum()
     }
@@ -365,7 +364,7 @@ impl Shelf {
         self.0.keys().copied().collect()
     }
 
-    /// What goes so that a project's cache has at most so many bytes.
+    /// Selects the items to evict so that a project's cache has at most `most` bytes.
     pub(super) fn over(
         &self,
         project: &ScopeId,
@@ -393,7 +392,7 @@ impl Shelf {
         victims
     }
 
-    /// It is here no more.
+    /// Removes an item that is no longer stored.
     pub(super) fn gone(&mut self, project: &ScopeId, digest: &Digest) {
         if let Some(rack) = self.0.get_mut(project) {
             rack.remove(digest);
@@ -403,12 +402,12 @@ impl Shelf {
         }
     }
 
-    /// A project is no cache any more.
+    /// Removes a project that is no longer a cache.
     pub(super) fn forget(&mut self, project: &ScopeId) {
         self.0.remove(project);
     }
 
-    /// What the store would let go of before `until`.
+    /// Returns the items whose leases expire before `until`.
     pub(super) fn lapsing(&self, until: Timestamp, most: usize) -> Vec<Lapsing> {
         let all = self.0.iter().flat_map(|(project, rack)| rack.items.iter().map(move |item| (project, item)));
         let lapsing = all.filter(|(_, (_, item))| item.kept < until).take(most);
@@ -420,7 +419,7 @@ impl Shelf {
         lapsing.collect()
     }
 
-    /// The store keeps it until then.
+    /// Records the end of an item's lease.
     pub(super) fn kept(&mut self, project: &ScopeId, digest: &Digest, until: Timestamp) {
         if let Some(item) = self.0.get_mut(project).and_then(|rack| rack.items.get_mut(digest)) {
             item.kept = until;

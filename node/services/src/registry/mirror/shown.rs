@@ -1,4 +1,5 @@
-//! The caches as people look at them, and what they have them let go of. Looking is no use: it keeps nothing longer.
+//! Listings of the caches, and evictions that users request. A listing does not count as a use, so it delays no
+//! eviction.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,25 +13,25 @@ use storage::meta::StoredManifest;
 /// A manifest in a cache.
 #[derive(Clone, Debug)]
 pub(in crate::registry) struct Shown {
-    /// All of it.
+    /// The manifest.
     pub(in crate::registry) manifest: StoredManifest,
     /// Its artifact type, or the media type of its config.
     pub(in crate::registry) artifact_type: Option<MediaType>,
 }
 
 impl Mirror {
-    /// The names of a repository, the one it is listed by first.
+    /// Returns a repository's names, starting with the one it is listed under.
     fn names(&self, repository: &RepositoryName) -> Vec<RepositoryName> {
         let both = self.0.parts.directory.read(|book| book.both_names(repository));
         both.map_or_else(|| vec![repository.clone()], Vec::from)
     }
 
-    /// The project that has a name now.
+    /// Returns the scope of the project that currently has a name.
     fn scope_of(&self, project: &ProjectName) -> Option<ScopeId> {
         self.0.parts.directory.read(|book| book.project(project).map(|project| project.scope))
     }
 
-    /// The images of a repository, the one that came last first.
+    /// Returns a repository's images, the most recently cached first.
     pub(in crate::registry) fn images(&self, repository: &RepositoryName) -> Vec<Image> {
         let Some(scope) = self.scope_of(&repository.project()) else { return Vec::new() };
         let (mut images, mut seen) = (Vec::new(), BTreeSet::new());
@@ -57,12 +58,12 @@ impl Mirror {
         self.names(repository).iter().find_map(|name| self.0.shelf().image((scope, name), reference))
     }
 
-    /// Bytes of a cached manifest and of what is here of all it names. With thousands of parts, only of the first.
+    /// Sums the bytes of a cached manifest and its cached parts. With thousands of parts, only the first ones count.
     pub(in crate::registry) fn total(&self, project: &ProjectName, digest: &Digest) -> u64 {
         self.scope_of(project).map_or(0, |scope| self.0.shelf().total(&scope, digest))
     }
 
-    /// The repositories a project's cache has something of.
+    /// Returns a project's repositories that have cached content.
     pub(in crate::registry) fn repositories(&self, project: &ProjectName) -> BTreeSet<RepositoryName> {
         let all = self.scope_of(project).map(|scope| self.0.shelf().repositories(&scope)).unwrap_or_default();
         all.into_iter().filter_map(|name| self.names(&name).into_iter().next()).collect()
@@ -101,11 +102,11 @@ impl Mirror {
         Ok(read.map(|read| Shown { manifest: read.manifest.clone(), artifact_type: read.artifact_type.clone() }))
     }
 
-    /// Lets a repository go of an image and of what no other image of it needs; without one, of all it has. Gives the room back
-    /// at once. `None`: there is no such thing; else the bytes that became free.
+    /// Evicts an image and the parts that no other image of the repository needs; without an image, the whole
+    /// repository. Frees the space at once and returns the bytes freed, or `None` if it is not cached.
     ///
     /// # Errors
-    /// [`MirrorError::Here`]; then a part may be gone, and the next try goes on.
+    /// [`MirrorError::Here`]; some parts may be gone then, and a retry continues.
     pub(in crate::registry) async fn let_go(
         &self,
         repository: &RepositoryName,

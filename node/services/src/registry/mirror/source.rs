@@ -22,10 +22,10 @@ use ground::workers::places::Party;
 pub(super) struct FromUpstream {
     pub(super) mirror: Arc<Inner>,
     pub(super) upstream: UpstreamEntry,
-    /// Its place among the project's upstreams.
+    /// Its position among the project's upstreams.
     pub(super) rank: usize,
     pub(super) repository: RemoteName,
-    /// What its project takes at most.
+    /// Its project's limits.
     pub(super) share: Arc<Share>,
     pub(super) party: Party,
 }
@@ -34,7 +34,7 @@ struct Coming {
     incoming: UpstreamBlobStream,
     clock: Arc<dyn Clock>,
     share: Arc<Share>,
-    /// When the next bytes may be taken.
+    /// The time at which the next bytes may be read.
     due: Duration,
     _turn: Turn,
     upstream: String,

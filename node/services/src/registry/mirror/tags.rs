@@ -1,5 +1,5 @@
-//! What a tag of an upstream names: asked for as the project says, and remembered. An observation of this site is a record, so
-//! that it outlives the process and other sites hear of it; when it was asked last is known in memory.
+//! Resolves and caches the tags of upstreams, revalidating as the project specifies. This site's observations are
+//! records, so that they survive a restart and reach other sites. The time of the last revalidation is kept in memory.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
@@ -20,20 +20,21 @@ use ground::workers::places::Party;
 use storage::meta::StoredManifest;
 use storage::store::StoreError;
 
-/// Tags of upstreams written for all sites in an hour. As many again are kept for parties below [`TOLD_RESERVED`].
+/// The most tag observations written for all sites in an hour. As many again are reserved for tenants below
+/// [`TOLD_RESERVED`].
 const TOLD_AN_HOUR: u32 = 1000;
 const TOLD_RESERVED: u32 = 50;
 
-/// What would be done at a pull of a tag, and why: for people.
+/// An explanation for users of how a pull of a tag would be handled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// What it named last, and how long ago an upstream said so.
+    /// Its last known digest, and the time since an upstream confirmed it.
     pub known: Option<(Digest, Duration)>,
-    /// Whether that is here.
+    /// Whether that manifest is cached.
     pub is_here: bool,
-    /// Whether the upstream is asked before the answer.
+    /// Whether the upstream is asked before responding.
     pub asks_first: bool,
-    /// What follows, in words, if the image is whole or not cached at all.
+    /// A description of the result, if the image is complete or not cached at all.
     pub then: &'static str,
 }
 
@@ -58,7 +59,7 @@ impl Mirror {
             freshness::Plan::ServeAndAsk => {
                 let (mirror, place, tag, digest) = (Arc::clone(inner), place.clone(), tag.clone(), copy.digest);
                 let stop = inner.parts.scope.clone();
-                // Who pulls next has what comes of it.
+                // The next pull gets the result.
                 inner.parts.scope.spawn("ask an upstream again", async move {
                     let reference = Reference::Tag(tag.clone());
                     tokio::select! {
@@ -73,7 +74,7 @@ impl Mirror {
         Ok(copy.into())
     }
 
-    /// What a tag names by the upstream's word, if that comes soon; else the copy, with a word on it.
+    /// Returns the upstream's manifest for a tag if it responds soon; otherwise the cached copy, with a warning.
     async fn confirmed(
         &self,
         place: &ProxiedRepository,
@@ -109,7 +110,7 @@ impl Mirror {
         }
     }
 
-    /// What would be done at a pull of a tag.
+    /// Explains how a pull of a tag would be handled.
     pub(in crate::registry) async fn plan(&self, place: &ProxiedRepository, tag: &Tag) -> Result<Plan, MirrorError> {
         place.taken()?;
         let (known, here) = self.0.known(place, tag).await?;
@@ -136,7 +137,7 @@ impl Inner {
         Topic { scope: place.scope, kind: RecordKind::UPSTREAM_TAG, key: RecordKey::tag(repository, tag) }
     }
 
-    /// What is known of a tag, and the manifest it named last, when that is here.
+    /// Returns a tag's cached state, and its last manifest if that is cached.
     async fn known(
         &self,
         place: &ProxiedRepository,
@@ -152,7 +153,7 @@ impl Inner {
         Ok((Known { is_here: here.is_some(), age, is_immutable }, here))
     }
 
-    /// Whether a tag is to be asked for while nobody waits for the answer: once for all who pull it meanwhile.
+    /// Whether a tag is due for a background revalidation, which runs once for all concurrent pulls.
     fn is_due(&self, place: &ProxiedRepository, tag: &Tag) -> bool {
         let now = self.parts.clock.monotonic();
         let rest = match place.proxied.freshness {
@@ -165,14 +166,14 @@ impl Inner {
             return false;
         }
         if background.len() >= MOST_KNOWN {
-            // It costs a question each.
+            // Each dropped entry costs one request.
             background.clear();
         }
         background.insert(key, now + rest);
         true
     }
 
-    /// What a tag named last, by this site's memory or by the records.
+    /// Returns a tag's last known digest, from memory or from the records.
     pub(super) async fn last(&self, place: &ProxiedRepository, tag: &Tag) -> Result<Option<Checked>, MirrorError> {
         let key = place.tag_key(tag);
         if let Some(known) = self.asked.lock().unwrap_or_else(PoisonError::into_inner).get(&key) {
@@ -191,12 +192,12 @@ impl Inner {
         Ok(said.max_by_key(|said| said.at))
     }
 
-    /// An upstream said just now what a tag names.
+    /// Records that an upstream just reported a tag's digest.
     pub(super) fn checked(&self, place: &ProxiedRepository, tag: &Tag, digest: Digest) {
         let at = self.parts.clock.now();
         let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
         if asked.len() >= MOST_KNOWN {
-            // The records know what they named; that they were asked for is forgotten, and costs a question each.
+            // The records keep the digests. Only the revalidation times are lost, which costs one request each.
             asked.clear();
         }
         asked.insert(place.tag_key(tag), Checked { digest, at });
@@ -204,14 +205,14 @@ impl Inner {
         self.note(|shelf, _| shelf.tag(place.whose(), tag, digest));
     }
 
-    /// Notes that an upstream confirmed what is known.
+    /// Records that an upstream confirmed the known digest.
     fn heard(&self, place: &ProxiedRepository, tag: &Tag, said: &Result<Brought, MirrorError>) {
         if let Ok(Brought { digest, manifest: None }) = said {
             self.checked(place, tag, *digest);
         }
     }
 
-    /// Writes what a tag names, for later and for other sites. Without it a restart costs a question.
+    /// Writes a tag's digest as a record, for later and for other sites. Without it a restart costs one request.
     pub(super) async fn observe(&self, place: &ProxiedRepository, tag: &Tag, digest: Digest) {
         if !self.may_tell(place.party) {
             return;
@@ -225,8 +226,8 @@ impl Inner {
         }
     }
 
-    /// Every site keeps such a word for good, and whoever may pull has this one ask for as many tags as there are. What is beyond the
-    /// bound is known here alone.
+    /// Limits the rate of observation records: every site keeps them forever, and any puller can make this site resolve
+    /// every tag there is. Observations beyond the limit stay local.
     pub(super) fn may_tell(&self, party: Party) -> bool {
         let hour = self.parts.clock.monotonic().as_secs() / 3600;
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);

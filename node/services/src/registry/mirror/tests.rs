@@ -1,4 +1,4 @@
-//! A cache before an upstream that does as a test says, with a clock that is moved by hand.
+//! Tests of a cache with a scripted upstream and a manual clock.
 
 use bytes::Bytes;
 use protocol::Reference;
@@ -26,7 +26,7 @@ fn known() -> Digest {
     Digest::sha256(MANIFEST.as_bytes())
 }
 
-/// The answer to `HEAD` for [`MANIFEST`].
+/// The response to `HEAD` for [`MANIFEST`].
 fn described() -> Vec<u8> {
     let (digest, length) = (known().to_string(), MANIFEST.len().to_string());
     head(200, &[("content-type", INDEX), ("content-length", &length), ("docker-content-digest", &digest)])
@@ -42,7 +42,7 @@ impl Hub {
         Self::over(crate::fetch::tests::place().await, &set, Evil::new(play).await).await
     }
 
-    /// The project `a` of a site stands for an upstream.
+    /// Makes a site's project `a` a proxy for an upstream.
     async fn over(site: Place, set: &[(&str, &str)], evil: Evil) -> Self {
         let upstream = governed::Upstream {
             name: "there".into(),
@@ -99,7 +99,7 @@ async fn who_joins_the_question_of_one_who_has_a_copy_gets_it_all_the_same() {
         _ => index(MANIFEST),
     })
     .await;
-    // He saw the copy; the other one looked before it was there.
+    // The first caller saw the copy; the other read before it was cached.
     let reference = tag();
     let mut first = Box::pin(hub.mirror.0.bring(&hub.place, &reference, Some(known())));
     tokio::select! {
@@ -125,7 +125,7 @@ async fn what_was_verified_is_served_without_reading_it_and_no_longer_than_the_r
     })
     .await;
     hub.pull().await.unwrap();
-    // Whoever read the disk now would find nothing.
+    // A read from the disk would now find nothing.
     hub.site.store.blobs().remove(&known()).await.unwrap();
     for _ in 0..3 {
         assert_eq!(digest_of(&hub.pull().await.unwrap()), known());
@@ -155,7 +155,7 @@ async fn an_upstream_that_is_away_is_not_asked_at_every_pull() {
     assert_eq!(hub.evil.asked().len(), 2);
 }
 
-/// An index whose bytes are its own.
+/// Returns an index with unique bytes.
 fn another(name: &str) -> String {
     MANIFEST.replace("\"manifests\"", &format!("\"annotations\":{{\"name\":\"{name}\"}},\"manifests\""))
 }
@@ -164,7 +164,7 @@ fn another(name: &str) -> String {
 async fn of_a_tag_that_changes_between_two_questions_one_answer_is_given_whole() {
     let hub = Hub::new("upstream-first", |asked| match asked {
         _ if asked.number == 0 => index(MANIFEST),
-        // It moved since the first pull, and moves again before the next question.
+        // The tag moved since the first pull, and moves again before the next request.
         _ if asked.is("HEAD ") => {
             let digest = Digest::sha256(another("second").as_bytes()).to_string();
             vec![hostile::Act::Say(head(200, &[("content-type", INDEX), ("docker-content-digest", &digest)]))]
@@ -209,7 +209,7 @@ async fn a_cache_without_room_in_memory_serves_no_cached_manifest_whose_parts_it
     inner.note(|shelf, now| shelf.manifest(place.whose(), (child(999), 1), &parts, None, now)).unwrap();
     assert_eq!(digest_of(&hub.pull().await.unwrap()), digest, "it is passed on");
     assert!(hub.mirror.shown(&place.repository, &digest).await.unwrap().is_none(), "and not kept");
-    // As after a crash: the store has it, and the shelf does not.
+    // As after a crash: the store has it, and the index does not.
     hub.site.store.cache((&place.repository, place.scope), &digest, body.into(), inner.act()).await.unwrap();
     assert!(matches!(hub.pull().await, Err(MirrorError::Here(_))));
     // The project has no limit of bytes.
@@ -218,7 +218,7 @@ async fn a_cache_without_room_in_memory_serves_no_cached_manifest_whose_parts_it
     assert!((0..300).all(|n| hub.mirror.naming(place, &child(n), 9) == [digest]));
 }
 
-/// What a test puts somewhere: half a MiB.
+/// Returns half a MiB of test data.
 fn piece(seed: u32) -> Bytes {
     (0..128 * 1024_u32).flat_map(|at| (at ^ (seed << 20)).to_le_bytes()).collect()
 }
@@ -246,7 +246,7 @@ async fn a_disk_that_fills_up_gets_room_from_caches_before_a_push_is_refused() {
     hub.mirror.0.note(|shelf, _| shelf.tag(hub.place.whose(), &"keep".parse().unwrap(), of(0)));
     let pushed: RepositoryName = "b/x".parse().unwrap();
     let scope = store.meta().scope(&pushed.project()).await.unwrap().unwrap();
-    // The oldest but one is part of an image of somebody, too.
+    // The second oldest is also part of a pushed image.
     assert!(store.link_held((&pushed, None), &of(1), act.clone()).await.unwrap());
     hub.mirror.look_after(false).await;
     assert_eq!(hub.mirror.totals().evicted, 0, "there is room");
@@ -298,7 +298,7 @@ async fn a_file_without_a_host_is_for_the_registry_it_was_first_used_with() {
     let moved = governed::Upstream { url: "http://elsewhere.test".into(), ..(*is).clone() };
     let change = hub.site.directory.change(&act, |draft| draft.save_item(None, Some(&*is), moved.clone()));
     change.await.unwrap();
-    // Also by a node that starts anew and knows what was written down.
+    // This also holds for a restarted node that loads the stored state.
     let parts = &hub.mirror.0.parts;
     let again = Mirror::open(OpenMirror {
         store: Arc::clone(&parts.store),
@@ -317,7 +317,7 @@ async fn a_file_without_a_host_is_for_the_registry_it_was_first_used_with() {
         let place = mirror.place(&"a/library/app".parse().unwrap()).unwrap();
         let refused = soon(mirror.manifest(&place, &"v2".parse().unwrap(), false)).await;
         assert!(refused.is_err(), "{refused:?}");
-        // Nor does a trial of the same place get it that is not the upstream's own.
+        // A ping uses the file's login only for the saved upstream, not for a trial of the same address.
         assert!(soon(mirror.ping(&place.upstreams[0], None, true)).await.is_err());
         assert!(soon(mirror.ping(&place.upstreams[0], None, false)).await.is_ok(), "it answers, and wants a login");
     }

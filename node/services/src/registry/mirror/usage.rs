@@ -1,4 +1,4 @@
-//! How much each upstream is used, and how it does. State: [`Uses`], counted since the node started.
+//! The usage and health of each upstream. State: [`Uses`], counted since the node started.
 
 use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
@@ -18,7 +18,7 @@ pub(super) struct CacheUse {
     pub(super) served: u64,
 }
 
-/// By the id of an upstream. A cache does not know which upstream sent a piece, so a project counts for its first one.
+/// Counters by upstream id. A cache does not know which upstream sent an item, so a project counts for its first one.
 #[derive(Debug, Default)]
 pub(super) struct Uses(Mutex<BTreeMap<Option<u32>, CacheUse>>);
 
@@ -33,17 +33,17 @@ impl Uses {
         }
     }
 
-    /// A request was answered from the cache, with a blob of so many bytes or with a manifest.
+    /// Counts a request served from the cache, with a blob of `bytes` bytes or with a manifest.
     pub(super) fn hit(&self, place: &ProxiedRepository, bytes: u64) {
         self.count(place, |used| (used.hits, used.served) = (used.hits + 1, used.served.saturating_add(bytes)));
     }
 
-    /// A request needs an upstream.
+    /// Counts a request that needs an upstream.
     pub(super) fn miss(&self, place: &ProxiedRepository) {
         self.count(place, |used| used.misses += 1);
     }
 
-    /// A client gets a blob that is being downloaded.
+    /// Counts a blob that is served while it downloads.
     pub(super) fn served(&self, place: &ProxiedRepository, bytes: u64) {
         self.count(place, |used| used.served = used.served.saturating_add(bytes));
     }

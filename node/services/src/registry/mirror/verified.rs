@@ -1,8 +1,8 @@
-//! Manifests that were read and held against their digest a while ago, so that a pull of what everybody wants reads, hashes
-//! and parses nothing.
+//! An in-memory cache of manifests recently verified against their digests, so that a pull of a popular one reads,
+//! hashes and parses nothing.
 //!
-//! State: [`Verified`] owns them, a bounded number of bytes in memory. Which repositories have them is not known here: who
-//! serves one asks the store for that first.
+//! State: [`Verified`] owns them, up to a byte limit. It does not track which repositories have them, so the caller
+//! must check that in the store first.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError};
@@ -13,25 +13,25 @@ use protocol::{Digest, Manifest, MediaType};
 use super::manifests::parts;
 use storage::meta::StoredManifest;
 
-/// Most bytes of what is kept, as far as they are counted.
+/// The limit on the cache's estimated size, in bytes.
 const MOST: usize = 16 << 20;
-/// What an entry costs beside its bytes, and each thing it names.
+/// The overhead of an entry besides its bytes, and of each of its parts.
 const EACH: usize = 256;
 
-/// A manifest that is what its name says.
+/// A manifest that matches its digest.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Read {
     pub(super) manifest: StoredManifest,
-    /// What it names, with lengths.
+    /// Its parts, with their sizes.
     pub(super) parts: Vec<(Digest, u64)>,
-    /// What it speaks about.
+    /// Its subject.
     pub(super) subject: Option<Digest>,
     /// Its artifact type, or the media type of its config.
     pub(super) artifact_type: Option<MediaType>,
 }
 
 impl Read {
-    /// Of one that was held against its digest by the caller.
+    /// Wraps a manifest that the caller has verified against its digest.
     pub(super) fn of(manifest: StoredManifest, parsed: &Manifest) -> Self {
         let (subject, artifact_type) =
             (parsed.subject().map(|subject| subject.digest), parsed.artifact_type().cloned());
@@ -48,12 +48,12 @@ impl Read {
     }
 }
 
-/// What was wanted lately, and what was wanted before that: when there is no room the latter goes at once.
+/// Two generations of entries: recently used and older. When the cache is full, the older is dropped as a whole.
 #[derive(Debug, Default)]
 struct Halves {
     young: HashMap<Digest, Arc<Read>>,
     old: HashMap<Digest, Arc<Read>>,
-    /// Of the young ones.
+    /// The bytes of the young generation.
     bytes: usize,
 }
 

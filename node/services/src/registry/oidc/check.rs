@@ -21,7 +21,7 @@ use crate::registry::identity::test::mapping;
 #[derive(Debug, Default)]
 struct ProviderTest {
     steps: Vec<IdentityTestStep>,
-    /// The person's groups as the provider names them.
+    /// The user's groups as the provider names them.
     groups: Vec<String>,
 }
 
@@ -35,17 +35,17 @@ impl ProviderTest {
 }
 
 impl Registry {
-    /// Whether a URL is that of an issuer.
+    /// Checks that a URL is an issuer's.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// A description of the problem.
     pub async fn ping_issuer(&self, _: &AdminPermit, asked: &OidcPingReq) -> Result<(), String> {
         check_issuer_url(&asked.url, !asked.verify_cert).map_err(|why| why.to_string())?;
         let client = IssuerClient::new(&asked.url, "", !asked.verify_cert);
         Box::pin(client.discover(self)).await.map(drop).map_err(|why| why.to_string())
     }
 
-    /// Tries what can be tried without a browser, and tells what is known of the person `name`.
+    /// Runs the tests that need no browser, and reports the known data of the user `name`.
     pub(in crate::registry) async fn test_provider(
         &self,
         id: u32,
@@ -71,7 +71,7 @@ impl Registry {
         })
     }
 
-    /// Whether this site has a problem with a provider, and its state in words. Nobody is asked for this.
+    /// Returns whether this site has a problem with a provider, and a description of its state. Sends no request.
     pub(in crate::registry) async fn provider_state(&self, id: u32) -> (bool, String) {
         let provider = self.directory.read(|book| book.oidc_provider(id).cloned()).unwrap_or_default();
         let has_secret =

@@ -14,17 +14,17 @@ use super::issuer::{Discovery, IssuerClient, IssuerError, escaped, form};
 use crate::auth::jwt::{Jwt, JwtClaims, JwtError, KeySet, quoted};
 use crate::registry::Registry;
 
-/// How long a provider's description and keys are used before they are read again.
+/// The time that a provider's discovery document and keys are cached.
 const KEPT: Duration = Duration::from_secs(300);
 /// The scopes that are asked for by default, if the provider offers them.
 const USUAL_SCOPES: [&str; 4] = ["profile", "email", "groups", "offline_access"];
 /// Entra ID's code for a grant that has to be redeemed without the secret, as those of its device flow have to.
 const NO_SECRET_WANTED: &str = "AADSTS700025:";
 
-/// What a provider said about itself.
+/// A provider's cached discovery data.
 #[derive(Debug)]
 pub(super) struct Described {
-    /// The settings with which it was asked.
+    /// The settings it was fetched with.
     provider: OidcProvider,
     /// In monotonic time.
     at: Duration,
@@ -41,7 +41,7 @@ pub(super) struct Denial {
 }
 
 impl Denial {
-    /// What a person or an administrator is told.
+    /// Converts it to an error for a user or an administrator.
     pub(super) fn into_error(self) -> OidcError {
         let detail = if self.description.is_empty() { String::new() } else { format!(" ({})", self.description) };
         let said = format!("the provider answered {}{detail}", self.code);
@@ -54,7 +54,7 @@ impl Denial {
     }
 }
 
-/// See the module.
+/// The client of one provider.
 pub(super) struct ProviderClient<'r> {
     pub(super) registry: &'r Registry,
     pub(super) provider: OidcProvider,
@@ -167,7 +167,7 @@ impl ProviderClient<'_> {
         let (token, client) = (Jwt::parse(token).map_err(refused)?, &self.provider.client_id);
         let verify = |by: &Described| token.verify(&by.keys, &by.discovery.issuer, client, self.registry.now());
         match verify(&self.described) {
-            // The provider has turned its keys over. Only it can cause this, so the fetch needs no limit.
+            // The provider has rotated its keys. Only it can cause this, so the fetch needs no limit.
             Err(JwtError::UnknownKey(_) | JwtError::Signature) => {
                 verify(&*self.registry.describe_provider(&self.provider).await?)
             }
@@ -182,7 +182,7 @@ impl ProviderClient<'_> {
         }
     }
 
-    /// What the provider tells about the bearer of an access token; `None` if it tells nothing for this token.
+    /// Fetches the provider's claims about the bearer of an access token; `None` if it returns none for this token.
     pub(super) async fn user_info(&self, granted: &Value) -> Result<Option<JwtClaims>, IssuerError> {
         let (Some(url), Some(token)) = (&self.described.discovery.userinfo_endpoint, granted["access_token"].as_str())
         else {
@@ -190,7 +190,7 @@ impl ProviderClient<'_> {
         };
         match self.described.http.send(self.registry, url, Some(format!("Bearer {token}")), None).await? {
             (StatusCode::OK, Value::Object(claims)) => Ok(Some(JwtClaims(claims))),
-            // A failure that passes must not take a person's groups away.
+            // A transient failure must not remove a user's groups.
             (status, _) if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
                 Err(IssuerError(format!("{} answered {status}", quoted(url))))
             }

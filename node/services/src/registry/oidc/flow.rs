@@ -1,4 +1,4 @@
-//! A log-in at a provider, as the site sees it at which the person arrives.
+//! The log-in flow at a provider, at the site that the user connects to.
 
 use std::time::Duration;
 
@@ -16,9 +16,10 @@ use crate::auth::{Authenticator, ClientSecret, Principal, PrincipalKind};
 use crate::directory::DirectorySnapshot;
 use crate::registry::Registry;
 
-/// Where a provider sends the browser back to. It is Harbor's path, so a client that was registered for Harbor fits.
+/// The path to which a provider redirects the browser. It is Harbor's, so a client registered for Harbor works
+/// unchanged.
 pub const CALLBACK_PATH: &str = "/c/oidc/callback";
-/// How long a site waits for the records of a log-in that an authority wrote.
+/// The time a site waits for the records of a log-in that an authority wrote.
 const ARRIVAL: Duration = Duration::from_secs(10);
 
 /// A log-in that a browser has begun. Its cookie holds all of this.
@@ -31,7 +32,7 @@ pub struct BrowserLogin {
 }
 
 impl BrowserLogin {
-    /// What the provider has to bring back as `state`.
+    /// The value that the provider must return as `state`.
     #[must_use]
     pub fn state(&self) -> String {
         derived("state", self.seed.reveal())
@@ -52,14 +53,14 @@ pub struct ProviderAnswer<'a> {
     pub issuer: Option<&'a str>,
 }
 
-/// A person who has logged in at a provider.
+/// A user who has logged in at a provider.
 #[derive(Debug)]
 pub struct ProviderLogin {
-    /// Who.
+    /// The user's principal.
     pub principal: Principal,
-    /// The key with which this site forwards the person's changes to an authority, if it was asked for.
+    /// The key with which this site forwards the user's changes to an authority, if it was requested.
     pub key: Option<ClientSecret>,
-    /// What the person has to be told.
+    /// A warning for the user.
     pub warning: Option<String>,
 }
 
@@ -121,7 +122,7 @@ impl Registry {
         Ok((BrowserLogin { provider, seed: ClientSecret::new(seed) }, url))
     }
 
-    /// Ends it with the provider's answer.
+    /// Completes a browser's log-in with the provider's response.
     pub async fn finish_browser_login(
         &self,
         auth: &Authenticator,
@@ -160,7 +161,8 @@ impl Registry {
         if let StepOutcome::Device(login) = outcome { Ok(login) } else { Err(unexpected()) }
     }
 
-    /// Asks once whether the person has confirmed it. If so, the answer has their new key, and their principal comes too.
+    /// Polls once for the user's confirmation. If it is confirmed, the response has their new key, and their principal
+    /// is returned too.
     pub async fn poll_device_login(
         &self,
         auth: &Authenticator,
@@ -199,7 +201,8 @@ impl Registry {
         Err(OidcError::Unavailable("the account has not reached this site yet: log in again".into()))
     }
 
-    /// Where a person's browser has to go to log out at their provider too, if the provider is set up so and can be asked.
+    /// Returns the URL that also logs a user out at their provider, if the provider is configured for that and
+    /// reachable.
     pub async fn provider_logout_url(&self, principal: &Principal, back_to: &str, party: Party) -> Option<String> {
         let PrincipalKind::User(user) = principal.kind() else { return None };
         let provider = self.directory.read(|book| match book.user_by_id(user)?.is.outside.as_ref()?.source {
@@ -209,7 +212,7 @@ impl Registry {
         let outcome = self.login_step(provider.id, &LoginStep::LogOut { back_to: back_to.to_owned() }, party).await;
         let outcome = outcome.inspect_err(|error| tracing::warn!(%error, "a session was not ended at its provider"));
         let StepOutcome::Redirect(url) = outcome.ok()? else { return None };
-        // The ID token has the person's groups and address, so it never travels to another site.
+        // The ID token has the user's groups and address, so it is never sent to another site.
         Some(match self.last_id_token(&provider, user).await {
             Some(token) => with_query(&url, [("id_token_hint", token.as_str())]),
             None => url,

@@ -20,7 +20,8 @@ pub(in crate::registry) const CLIENT_SECRET: &str = "oidc_client_secret";
 const MODE: &str = "auth_mode";
 const OIDC_MODE: &str = "oidc_auth";
 
-/// What the log-in page calls a provider. Harbor's `oidc_name` is free text, so it is kept as the description.
+/// Returns a provider's label on the log-in page. Harbor's `oidc_name` is free text, so it is stored as the
+/// description.
 pub(super) fn label_of<'p>(book: &DirectorySnapshot, provider: &'p OidcProvider) -> &'p str {
     let has_label = book.harbor_provider().is_some_and(|it| it.id == provider.id) && !provider.description.is_empty();
     if has_label { &provider.description } else { &provider.name }
@@ -75,12 +76,12 @@ fn translate(name: &str, value: &Value, to: &mut OidcProviderReq) -> Result<bool
     Ok(true)
 }
 
-/// Any owner of a project can name groups of a provider, so half of the mesh's room for groups stays with administrators.
+/// Any project owner can name groups of a provider, so half of the mesh's group limit is reserved for administrators.
 const MAX_ONBOARDED: usize = 100_000;
 
 impl Registry {
-    /// The group that stands for a provider's group, which a client of Harbor adds to a project by its name. As in Harbor,
-    /// it is created if need be. Without a provider, the name is that of a local group.
+    /// Returns the group mapped to a provider's group that a Harbor client adds to a project by name. As in Harbor, it
+    /// is created if needed. Without a provider, the name is that of a local group.
     pub async fn onboard_provider_group(
         &self,
         permit: &ProjectPermit,
@@ -104,7 +105,7 @@ impl Registry {
         self.directory.change(&self.act(permit.actor(), request), find_or_create).await.map(MemberSelector::Group)
     }
 
-    /// Writes what a change of settings means for the provider.
+    /// Applies a change of settings to the provider.
     pub(in crate::registry) fn configure_provider(
         &self,
         draft: &mut DirectoryDraft<'_>,
@@ -112,7 +113,8 @@ impl Registry {
     ) -> Result<(), DirectoryError> {
         let (book, mut request, mut is_asked) = (draft.book, OidcProviderReq::default(), false);
         let (old, unset) = (book.harbor_provider(), [json!(""), json!("{}"), json!(false)]);
-        // What is sent back unchanged leaves alone what the settings can't express, such as a second admin group.
+        // Skip values that are sent back unchanged, to preserve options that the settings can't express, such as a
+        // second admin group.
         for (name, value) in
             wanted.iter().filter(|(name, value)| !value.is_null() && shown(book, name).as_ref() != Some(value))
         {

@@ -1,6 +1,7 @@
-//! Requests to an issuer of tokens: its description, its keys, and its endpoints. State: the connections of one client.
+//! Requests to a token issuer: its discovery document, its keys, and its endpoints. State: the connections of one
+//! client.
 //!
-//! Every answer is bounded in size and time, and no redirect is followed.
+//! Every response is limited in size and time, and no redirect is followed.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -23,14 +24,14 @@ use crate::registry::Registry;
 use crate::registry::governed::invalid;
 
 const DISCOVERY: &str = "/.well-known/openid-configuration";
-/// The most bytes of an answer.
+/// The most bytes of a response.
 const MAX_ANSWER: u64 = 512 * 1024;
 /// The most bytes of further certificates.
 const MAX_CERTIFICATES: usize = 16 * 1024;
-/// How long one request may take.
+/// The timeout of one request.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Why an issuer gave no usable answer, for an administrator.
+/// The reason an issuer gave no usable response, for an administrator.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub(in crate::registry) struct IssuerError(pub(super) String);
@@ -88,7 +89,7 @@ pub(in crate::registry) fn check_certificates(pem: &str) -> Result<(), Directory
     Err(invalid("certificates must be PEM, from -----BEGIN CERTIFICATE----- on, without a private key"))
 }
 
-/// What an issuer says about itself. Issuers of workloads have no endpoints for people.
+/// An issuer's discovery document. Workload issuers have no endpoints for users.
 #[derive(Clone, Debug, Deserialize)]
 pub(in crate::registry) struct Discovery {
     pub(in crate::registry) issuer: String,
@@ -123,7 +124,7 @@ impl IssuerClient {
         Self { issuer: issuer.to_owned(), trust, clients: Mutex::default() }
     }
 
-    /// Reads the issuer's description, and its keys.
+    /// Fetches the issuer's discovery document and keys.
     pub(in crate::registry) async fn discover(&self, registry: &Registry) -> Result<(Discovery, KeySet), IssuerError> {
         let issuer = self.issuer.trim_end_matches('/');
         let described = self.get(registry, &format!("{issuer}{DISCOVERY}"), None).await?;
@@ -152,7 +153,7 @@ impl IssuerClient {
         Endpoint::parse(url, self.trust.insecure)
     }
 
-    /// A JSON object that is answered with 200.
+    /// Fetches a JSON object, and requires status 200.
     pub(super) async fn get(
         &self,
         registry: &Registry,
@@ -166,7 +167,7 @@ impl IssuerClient {
         }
     }
 
-    /// Gets a URL, or posts a form to it. A body that is no JSON is returned as `null`.
+    /// Gets a URL, or posts a form to it. A body that is not JSON is returned as `null`.
     pub(super) async fn send(
         &self,
         registry: &Registry,

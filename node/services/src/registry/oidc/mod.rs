@@ -1,7 +1,8 @@
-//! Log-ins at `OpenID` Connect providers. State: what each provider says about itself, and when people were last asked for.
+//! Log-ins at `OpenID` Connect providers. State: each provider's discovery data, and the last refresh time of each
+//! user.
 //!
-//! Only an authority with the client secret talks to a provider. Any other site hands each step to one (`relay`), so a
-//! stolen site has no secret, no refresh token, and no word on who somebody is.
+//! Only an authority with the client secret talks to a provider. Any other site forwards each step to one (`relay`), so
+//! a stolen site has no secret and no refresh token, and can't assert a user's identity.
 
 mod check;
 mod client;
@@ -28,15 +29,15 @@ pub use flow::{BrowserLogin, CALLBACK_PATH, ProviderAnswer, ProviderLogin};
 /// Anybody can begin a log-in, and each step may wait for a provider.
 const STEPS: WorkLimits = WorkLimits { places: 32, places_each: 8, waiting: 1024, waiting_each: 128 };
 
-/// See the module.
+/// The registry's state for providers.
 #[derive(Debug)]
 pub(super) struct OidcState {
     /// By the id of the provider.
     described: Mutex<HashMap<u32, Arc<client::Described>>>,
-    /// By the same id: why the last request to it failed, if it did.
+    /// The error of the last request to each provider, if it failed.
     last_failures: Mutex<HashMap<u32, Option<String>>>,
     steps: WorkSlots,
-    /// Held while a person's account and refresh token are written.
+    /// Held while a user's account and refresh token are written.
     renewals: tokio::sync::Mutex<refresh::Renewals>,
 }
 
@@ -52,7 +53,7 @@ impl Default for OidcState {
 }
 
 impl OidcState {
-    /// Notes the outcome of a request to a provider, and passes it on.
+    /// Records the outcome of a request to a provider, and returns it.
     fn noted<T>(&self, provider: u32, outcome: Result<T, IssuerError>) -> Result<T, IssuerError> {
         let failure = outcome.as_ref().err().map(ToString::to_string);
         self.last_failures.lock().unwrap_or_else(PoisonError::into_inner).insert(provider, failure);
@@ -60,7 +61,7 @@ impl OidcState {
     }
 }
 
-/// Why a log-in at a provider did not succeed. The text is for the person who tried.
+/// A failed log-in at a provider. The message is for the user.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum OidcError {
     /// There is no such provider, or it is disabled.

@@ -1,4 +1,4 @@
-//! From a provider's claims to a person: name, mail address, groups, and whether they administer.
+//! Maps a provider's claims to a user: name, mail address, groups and administrator status.
 
 use protocol::record::governed::{OidcProvider, SourceId};
 use serde_json::Value;
@@ -11,11 +11,11 @@ use crate::directory::{Expression, OutsidePerson};
 /// The claims that give the user name by default, the best first.
 const NAME_CLAIMS: [&str; 3] = ["preferred_username", "email", "name"];
 
-/// What a provider says about a person.
+/// A user as a provider describes them.
 #[derive(Debug)]
 pub(super) struct DescribedPerson {
     pub(super) person: OutsidePerson,
-    /// What the person has to be told.
+    /// A warning for the user.
     pub(super) warning: Option<String>,
 }
 
@@ -90,7 +90,7 @@ fn read_person(provider: &OidcProvider, claims: &JwtClaims) -> Result<DescribedP
 }
 
 impl ProviderClient<'_> {
-    /// The person of a grant. What the verified claims lack is asked of the endpoint for user information.
+    /// Builds the user from a grant. Claims missing from the verified ones are fetched from the user info endpoint.
     pub(super) async fn person(&self, mut claims: JwtClaims, granted: &Value) -> Result<DescribedPerson, OidcError> {
         let provider = &self.provider;
         let is_complete = user_name(provider, &claims).is_some() && claims.get(groups_claim(provider)).is_some();

@@ -1,5 +1,6 @@
-//! Asks providers about their people with the refresh tokens of their last log-ins, so that groups follow and a person who
-//! is disabled there ends here. State: the sealed tokens at the authority that redeemed them, and when each was last used.
+//! Refreshes users at their providers with the refresh tokens of their last log-ins, so that groups stay current and a
+//! user disabled there loses access here. State: the sealed tokens at the authority that redeemed them, and the time
+//! each was last used.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -18,11 +19,11 @@ use ground::workers::TaskScope;
 use storage::secrets::SecretSlot;
 
 const PURPOSE: &str = "oidc-refresh";
-/// How often each person is asked for by default.
+/// The default refresh interval per user.
 const EVERY: Duration = Duration::from_secs(3600);
 /// The longest pause after a failure.
 const RETRY: Duration = Duration::from_secs(120);
-/// After so many failures in a row, a provider's other people wait for that pause too.
+/// After this many consecutive failures, a provider's other users wait for that pause too.
 const FAILURES: u32 = 3;
 /// The longest ID token that is kept; it has to fit into the URL of a log-out.
 const MAX_HINT: usize = 6 * 1024;
@@ -33,15 +34,15 @@ const MAX_GROUP_BYTES: usize = 64 * 1024;
 /// The ids of a provider and of an account.
 type Holder = (u32, u32);
 
-/// What is kept of a person's last grant.
+/// The stored data of a user's last grant.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct KeptGrant {
     subject: String,
     refresh_token: Option<String>,
-    /// When the refresh token runs out by itself, if the provider says so.
+    /// The refresh token's expiry, if the provider states one.
     runs_out: Option<Timestamp>,
     id_token: Option<String>,
-    /// The names of the person's groups, which records hold only as hashes.
+    /// The names of the user's groups, which records hold only as hashes.
     groups: Vec<String>,
     received: Timestamp,
 }
@@ -77,13 +78,13 @@ struct LastTry {
     failed: bool,
 }
 
-/// See the module.
+/// The refresh schedule of users and providers.
 #[derive(Debug, Default)]
 pub(super) struct Renewals {
     /// Whether the names of the sealed tokens have been read since the start.
     is_loaded: bool,
     holders: BTreeMap<Holder, LastTry>,
-    /// By provider: until when it is left alone.
+    /// The end of each provider's backoff.
     paused: HashMap<u32, Timestamp>,
 }
 
@@ -101,8 +102,8 @@ pub(in crate::registry) fn period(provider: &OidcProvider) -> Duration {
     if provider.refresh == 0 { EVERY } else { Duration::from_secs(provider.refresh) }
 }
 
-/// Whether the provider refuses the person, rather than this client or this request. Dex has a code of its own, and
-/// Entra ID asks for an interaction when a policy or a lost assignment keeps the person out.
+/// Whether the provider rejects the user, rather than this client or this request. Dex has a code of its own, and Entra
+/// ID asks for an interaction when a policy or a lost assignment blocks the user.
 fn is_refusal(denial: &Denial) -> bool {
     matches!(denial.code.as_str(), "invalid_grant" | "access_denied" | "interaction_required")
         || (denial.code == "invalid_request" && denial.description.starts_with("Refresh token"))
@@ -129,12 +130,13 @@ impl Registry {
         Ok(self.store.secrets().remove(&slot(holder)).await?)
     }
 
-    /// The last ID token of a person, if this site has it.
+    /// The last ID token of a user, if this site has it.
     pub(super) async fn last_id_token(&self, provider: &OidcProvider, user: u32) -> Option<String> {
         self.kept_grant(provider, user).await.ok()??.id_token
     }
 
-    /// The groups that the provider last told this site of a person, and whether this site can ask for them again.
+    /// Returns the groups that the provider last reported to this site for a user, and whether this site can refresh
+    /// them.
     pub(super) async fn last_groups(&self, provider: &OidcProvider, user: u32) -> Option<(Vec<String>, bool)> {
         let kept = self.kept_grant(provider, user).await.ok()??;
         Some((kept.groups, kept.refresh_token.is_some() && kept.runs_out.is_none_or(|end| end > self.now())))
@@ -146,8 +148,8 @@ impl Registry {
         self.directory.read(|book| book.user(&name).cloned()).ok_or(DirectoryError::Absent("user"))
     }
 
-    /// Asks for the people who are due. Without refresh tokens it does nothing. A stop of `scope` waits for the question
-    /// under way, because a provider that rotates tokens answers only once.
+    /// Refreshes the users who are due. Without refresh tokens it does nothing. A stop of `scope` waits for the request
+    /// in flight, because a provider that rotates tokens responds only once.
     pub async fn refresh_provider_people(&self, scope: &TaskScope) {
         let mut failures: HashMap<u32, u32> = HashMap::new();
         let due = self.due_holders().await.unwrap_or_else(|error| {
@@ -173,7 +175,7 @@ impl Registry {
         }
     }
 
-    /// The holders to ask for, those first who waited longest. Deletes the tokens of accounts and providers that are gone.
+    /// Returns the holders to refresh, the longest waiting first. Deletes the tokens of deleted accounts and providers.
     async fn due_holders(&self) -> Result<Vec<Holder>, DirectoryError> {
         let (mut renewals, now) = (self.oidc.renewals.lock().await, self.now());
         if !renewals.is_loaded {
@@ -218,13 +220,13 @@ impl Registry {
         else {
             return Ok(self.forget_grant(&mut renewals, holder).await?);
         };
-        // After a restart, nobody is asked for before their time.
+        // After a restart, no user is refreshed early.
         let is_early = kept.received <= now && now.since(kept.received) < period(provider);
         let was_failure = renewals.holders.get(&holder).is_some_and(|last| last.failed);
         let waits = is_early && !was_failure;
         renewals.holders.insert(holder, LastTry { at: if waits { kept.received } else { now }, failed: false });
         drop(renewals);
-        // A token that ran out by itself is no refusal: the person's keys then work for the offline period.
+        // An expired token is not a rejection: the user's keys then work for the offline period.
         match kept.refresh_token.as_deref().filter(|_| !waits && kept.runs_out.is_none_or(|end| end > now)) {
             Some(token) => self.provider_client(provider.clone()).await?.renew(user, &kept, token).await,
             None => Ok(()),
@@ -233,7 +235,7 @@ impl Registry {
 }
 
 impl ProviderClient<'_> {
-    /// Writes the account of a person who has logged in, and keeps their tokens.
+    /// Writes the account of a user who has logged in, and stores their tokens.
     pub(super) async fn take_login(&self, person: &OutsidePerson, granted: &Value) -> Result<UserEntry, OidcError> {
         let Self { registry, provider, .. } = self;
         let mut renewals = registry.oidc.renewals.lock().await;
@@ -257,7 +259,7 @@ impl ProviderClient<'_> {
             self.grant(&[("grant_type", "refresh_token"), ("refresh_token", token)]).await?,
         );
         let mut renewals = registry.oidc.renewals.lock().await;
-        // A log-in in the meantime is the newer word.
+        // A log-in in the meantime is newer and wins.
         if registry.kept_grant(provider, user).await?.as_ref() != Some(kept) {
             return Ok(());
         }
@@ -281,7 +283,7 @@ impl ProviderClient<'_> {
             }
             Err(denial) => return Err(denial.into_error()),
         };
-        // At once, whatever fails later: a provider that rotates tokens has just ended the old one.
+        // Store it at once, whatever fails later: a provider that rotates tokens has just invalidated the old one.
         let renewed = KeptGrant::after(Some(kept.clone()), &kept.subject, &granted, registry.now());
         registry.keep_grant(provider, user, &renewed).await?;
         drop(renewals);
@@ -299,7 +301,7 @@ impl ProviderClient<'_> {
         Ok(())
     }
 
-    /// A refresh need not bring an ID token. The user information then has the claims.
+    /// A refresh need not return an ID token. The user info endpoint then has the claims.
     async fn renewed_person(&self, kept: &KeptGrant, granted: &Value) -> Result<OutsidePerson, OidcError> {
         let claims = match granted["id_token"].as_str() {
             Some(token) => self.verified(token).await?,

@@ -1,4 +1,4 @@
-//! Brings a step of a log-in to an authority that has the provider's client secret.
+//! Forwards a log-in step to an authority that has the provider's client secret.
 
 use std::io;
 use std::net::IpAddr;
@@ -17,7 +17,7 @@ use crate::registry::Registry;
 
 /// The most authorities that are asked for one step.
 const AUTHORITIES: usize = 8;
-/// How long an authority may take. It is longer than one request to a provider may take, so that its reason arrives.
+/// The timeout for an authority. It exceeds that of one request to a provider, so that the authority's error arrives.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 type Outcome = Result<StepOutcome, OidcError>;
@@ -66,7 +66,7 @@ impl LoginChecks for Registry {
     fn check_for(self: Arc<Self>, peer: NodeKey, question: Vec<u8>) -> PortFuture<'static, Vec<u8>> {
         Box::pin(async move {
             let (provider, step): (u32, LoginStep) = serde_json::from_slice(&question)?;
-            // A site has the share of one address.
+            // A site is limited like one client address.
             let party = Party::Address(IpAddr::from(peer.0.first_chunk::<16>().copied().unwrap_or_default()));
             let outcome = match self.oidc.steps.take(party).await {
                 Ok(_place) => Box::pin(self.step_here(provider, &step, peer)).await,

@@ -26,27 +26,27 @@ use crate::mesh::accounts::At;
 use crate::registry::access_keys::{DAY, NewKey};
 use storage::meta::{Act, ActorOrigin, Credential};
 
-/// How the name of a log-in's key begins, and the days for which it lasts.
+/// The name prefix of a log-in's key, and its lifetime in days.
 type KeyTerms = (&'static str, u32);
 const CONSOLE: KeyTerms = ("console", 1);
 const COMMAND_LINE: KeyTerms = ("login", 30);
 
-/// What a site asks for. Sites send it as JSON.
+/// A log-in step that a site requests. Sites send it as JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum LoginStep {
-    /// Where a browser logs in.
+    /// Requests the URL at which a browser logs in.
     Begin { seed: Hidden, redirect_uri: String },
     /// Redeems the code that the browser brought back. `needs_key`: the site forwards changes to authorities.
     Finish { seed: Hidden, redirect_uri: String, code: Hidden, issuer: Option<String>, needs_key: bool },
-    /// The codes for the command line.
+    /// Requests the device codes for the command line.
     BeginDevice,
-    /// Whether the person has confirmed them.
+    /// Polls whether the user has confirmed them.
     PollDevice { ticket: Hidden },
-    /// Where a browser logs out.
+    /// Requests the URL at which a browser logs out.
     LogOut { back_to: String },
 }
 
-/// What comes of a step.
+/// The result of a step.
 #[derive(Serialize, Deserialize)]
 pub(super) enum StepOutcome {
     Redirect(String),
@@ -55,7 +55,7 @@ pub(super) enum StepOutcome {
     Admitted(Admission),
 }
 
-/// A person whom the provider confirmed, and who may log in at the site that asked.
+/// A user whom the provider confirmed, and who may log in at the requesting site.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Admission {
     pub(super) user: u32,
@@ -224,7 +224,7 @@ impl ProviderClient<'_> {
     }
 }
 
-/// Reads the answer of RFC 8628, 3.2. Its texts are shown on a terminal.
+/// Parses the response of RFC 8628, 3.2. Its texts are shown on a terminal.
 fn device_login(codes: &Value) -> Result<DeviceLogin, OidcError> {
     let text = |name: &str| codes[name].as_str().filter(|text| text.len() <= 4096 && !text.contains(is_hidden));
     let read = || {

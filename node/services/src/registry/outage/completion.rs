@@ -28,7 +28,7 @@ const MAX_ENTRIES: usize = 4096;
 /// Images that are fetched at once. Each project has one at a time.
 const AT_ONCE: usize = 4;
 
-/// The time after a client's last request until the site looks for what it left out.
+/// The time after a client's last request before the site checks for parts that it skipped.
 const QUIET: Duration = Duration::from_millis(500);
 
 /// The pause after a failure doubles from the first to the longest.
@@ -41,7 +41,7 @@ const GIVE_UP: Duration = Duration::from_secs(35 * 24 * 3600);
 /// Levels of nested indexes that are followed.
 const MAX_DEPTH: usize = 4;
 
-/// An image to be made whole.
+/// An image to complete.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Completion {
     pub(super) scope: ScopeId,
@@ -84,7 +84,7 @@ struct Entry {
 #[derive(Debug, Default)]
 pub(super) struct CompletionQueue(BTreeMap<Key, Entry>);
 
-/// The end of one attempt.
+/// The result of one attempt.
 enum Attempt {
     /// The image is whole, or no longer wanted.
     Done,
@@ -96,7 +96,7 @@ enum Attempt {
 }
 
 impl CompletionQueue {
-    /// Adds an image, or postpones its first attempt. Returns false if there is no room.
+    /// Adds an image, or postpones its first attempt. Returns false if the queue is full.
     fn add(&mut self, image: Completion, due: Duration, is_stored: bool) -> bool {
         if let Some(entry) = self.0.get_mut(&image.key()) {
             entry.due = if entry.is_stored { entry.due.min(due) } else { due };
@@ -123,7 +123,7 @@ impl CompletionQueue {
         Some(entry.image.clone())
     }
 
-    /// Notes the end of an attempt. Returns whether a stored entry has ended.
+    /// Records the result of an attempt. Returns whether a stored entry has ended.
     fn settle(&mut self, key: &Key, attempt: Attempt, now: Duration) -> bool {
         let Some(entry) = self.0.get_mut(key) else { return false };
         entry.is_running = false;

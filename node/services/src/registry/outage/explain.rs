@@ -27,7 +27,8 @@ pub struct LocalImage {
 }
 
 impl Registry {
-    /// The work of comparing a tag's versions with the disk. It may take long, so the caller chooses where it runs.
+    /// Returns a future that compares a tag's versions with the disk. It may take long, so the caller chooses where it
+    /// runs.
     pub fn local_image(
         &self,
         permit: &ProjectPermit,

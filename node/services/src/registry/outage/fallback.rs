@@ -1,7 +1,7 @@
-//! Serves the newest version of a tag that is whole here, while the tag's newest version can't be had whole.
+//! Serves the newest locally complete version of a tag while the tag's newest version can't be fetched completely.
 //!
-//! The versions come from the tag's records, or from the cache's index. So every way in which an image arrives counts, and
-//! nothing is written for it.
+//! The versions come from the tag's records, or from the cache's index. So every way in which an image arrives counts,
+//! and nothing is written for it.
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -22,10 +22,10 @@ use crate::registry::mirror::{MirrorError, ProxiedRepository, Served};
 use crate::registry::placement::ANY_PLATFORM;
 use crate::registry::{InternalFault, ManifestError, Registry, ShelfError};
 
-/// How long a pull waits to learn whether the newest version can be had. It allows for a satellite link.
+/// The time a pull waits to learn whether the newest version is available. It allows for a satellite link.
 const PATIENCE: Duration = Duration::from_secs(8);
 
-/// The same at a site without any link, and for a tag that was stale at its last pull.
+/// The shorter wait at a site without any link, and for a tag that was stale at its last pull.
 const SHORT_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Versions of a tag that are searched.
@@ -45,7 +45,7 @@ pub(in crate::registry) struct Fallback {
     platforms: BTreeSet<String>,
 }
 
-/// The manifest with which a tag is answered.
+/// The manifest served for a tag.
 pub(in crate::registry) enum TagAnswer {
     /// The newest version, before any gate.
     Newest(Result<Served, ManifestError>),
@@ -61,11 +61,11 @@ pub(in crate::registry) struct TagRequest<'a, Reserve> {
     pub(in crate::registry) reserve: &'a Reserve,
 }
 
-/// Whether an error says that the newest version can't be had, and not that it is gone or forbidden.
+/// Whether an error means that the newest version is unavailable, rather than deleted or forbidden.
 const fn is_unavailable(error: &ManifestError) -> bool {
     matches!(
         error,
-        // Also the answer when the tag is alive and no site has its manifest.
+        // Also returned when the tag is alive and no site has its manifest.
         ManifestError::Unknown
             | ManifestError::Fetch(FetchError::Unreachable(_) | FetchError::Wrong(_) | FetchError::Unkept(_))
             | ManifestError::Mirror(
@@ -88,7 +88,7 @@ impl Registry {
         }
     }
 
-    /// The earlier version to serve, if the newest one could not be read or its other parts can't be had.
+    /// The earlier version to serve, if the newest one could not be read or its other parts are unavailable.
     pub(in crate::registry) async fn earlier_version<Share>(
         &self,
         request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
@@ -114,7 +114,7 @@ impl Registry {
         }
     }
 
-    /// The fallback, if the newest manifest is known and its other parts can't be had.
+    /// The fallback, if the newest manifest is known and its other parts are unavailable.
     async fn fall_back_when_incomplete<Share>(
         &self,
         request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
@@ -320,7 +320,7 @@ impl Registry {
         Ok(best)
     }
 
-    /// The digest that a tag has by the records, or by the upstream's last answer.
+    /// Returns a tag's digest according to the records, or to the upstream's last response.
     pub(super) async fn newest_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ShelfError> {
         let pushed =
             self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await.map_err(InternalFault::from)?;

@@ -1,10 +1,11 @@
 //! Keeps images pullable through an outage, for the mesh and for proxy caches.
 //!
-//! - `fallback`: while the newest version of a tag can't be had whole, the site serves the newest one that is whole here.
+//! - `fallback`: while the newest version of a tag can't be fetched completely, the site serves the newest one that is
+//!   complete here.
 //! - `watch` and `completion`: runtimes fetch only the layers that they lack, so the site fetches the others.
-//! - `platforms`: "whole" depends on the platform, so the site remembers which ones pull each repository.
+//! - `platforms`: completeness depends on the platform, so the site remembers which ones pull each repository.
 //!
-//! State: [`OutageState`]. The completion queue and the platforms are stored; the rest is worked out again after a restart.
+//! State: [`OutageState`]. The completion queue and the platforms are stored; the rest is recomputed after a restart.
 
 mod completion;
 mod explain;
@@ -28,10 +29,10 @@ use super::mirror::Flights;
 pub use explain::LocalImage;
 pub(super) use fallback::{TagAnswer, TagRequest};
 
-/// Between two reviews of stale tags and of the caches' earlier versions. A remembered result is at most this old.
+/// The interval between reviews of stale tags and of the caches' earlier versions. A cached result is at most this old.
 const REVIEW: Duration = Duration::from_secs(30);
 
-/// Between two looks at the completion queue while it has entries.
+/// The interval between checks of the completion queue while it has entries.
 const TICK: Duration = Duration::from_millis(250);
 
 /// Tags, and images, that a status names.

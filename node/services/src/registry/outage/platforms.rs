@@ -70,7 +70,7 @@ impl Registry {
         Ok(None)
     }
 
-    /// Notes that a client pulled an image of this platform. It writes once a day at most.
+    /// Records that a client pulled an image of this platform. It writes at most once a day.
     pub(super) async fn note_platform(&self, name: &RepositoryName, platform: &str) -> Result<(), MetaError> {
         let Some(prefix) = self.platform_prefix(name) else { return Ok(()) };
         let (mut pulled, now) = (self.pulled_platforms(name).await?, self.now());

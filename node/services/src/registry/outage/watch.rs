@@ -47,7 +47,7 @@ pub(super) enum BlobRequest {
 #[derive(Debug)]
 pub(super) struct PullWatches {
     hasher: KeyedHasher,
-    /// Spares requests for blobs the lock while nothing is watched.
+    /// Lets blob requests skip the lock while nothing is watched.
     has_any: AtomicBool,
     watches: Mutex<VecDeque<Watch>>,
 }
@@ -68,7 +68,8 @@ impl PullWatches {
 }
 
 impl Registry {
-    /// Notes that a client has fetched a manifest. The future is `None` in the usual case that there is nothing to do.
+    /// Records that a client has fetched a manifest. The future is `None` in the usual case that there is nothing to
+    /// do.
     pub(in crate::registry) fn watch_manifest<'a>(
         &'a self,
         permit: &'a Permit<PullRight>,
@@ -113,7 +114,8 @@ impl Registry {
         Ok(())
     }
 
-    /// Notes a client's request for a blob. Images share layers, so only the manifest that it fetched last counts as pulled.
+    /// Records a client's request for a blob. Images share layers, so only the manifest that it fetched last counts as
+    /// pulled.
     pub(in crate::registry) fn watch_blob(&self, permit: &Permit<PullRight>, blob: &Digest) {
         let all = &self.outage.watches;
         if !all.has_any.load(Ordering::Relaxed) {
@@ -153,7 +155,7 @@ impl Registry {
         Ok(true)
     }
 
-    /// Notes that a blob could not be served: an image that counts as whole may have lost a part.
+    /// Records that a blob could not be served: an image that counts as complete may have lost a part.
     pub(in crate::registry) fn recheck_images(&self) {
         self.outage.settled.clear();
     }

@@ -47,7 +47,7 @@ impl Attempt<'_> {
         let text = format!("failed to copy {what}: {error}");
         self.of.note(&text);
         let mut deferred = locked(&self.deferred);
-        // A failure that may pass comes first, so that the image is tried again.
+        // A transient failure takes precedence, so that the image is retried.
         if error.is_passing() {
             *deferred = Some(error);
         } else if deferred.is_none() {

@@ -1,4 +1,4 @@
-//! Copies one blob, unless the destination has it or can mount it. A transfer that broke off goes on where it stopped, as
+//! Copies one blob, unless the destination has it or can mount it. An interrupted transfer resumes where it stopped, as
 //! far as the other registry allows. State: the addresses of unfinished uploads, in the ledger.
 
 use std::sync::Arc;
@@ -23,17 +23,17 @@ const PIECE: u64 = 256 * 1024;
 /// The size of a chunk, for rules that upload in chunks. It is Harbor's.
 pub(super) const CHUNK: u64 = 10 << 20;
 
-/// The size after a refusal: GHCR takes no more. After a second refusal blobs are sent whole.
+/// The chunk size after a rejection, which is GHCR's limit. After a second rejection blobs are sent whole.
 const SMALL_CHUNK: u64 = 4 << 20;
 
 /// Bytes of a download that a crash can lose.
 const SAVED_EVERY: u64 = 1 << 20;
 
-/// How many repositories that hold a blob are considered for a mount, and how many are asked at the other registry.
+/// The number of a blob's repositories considered for a mount, and the number tried at the other registry.
 const HOLDERS: usize = 256;
 const MOUNTS_TRIED: usize = 8;
 
-/// A blob of this registry on its way out.
+/// A local blob that is being uploaded.
 struct Outbound<'a> {
     of: &'a Transfer<'a>,
     blob: ReadableBlob,
@@ -130,7 +130,7 @@ impl Attempt<'_> {
             }
             return Ok(self.client.finish_upload(upload, digest, whole.into()).await?);
         }
-        // A registry keeps only whole chunks, and an upload can go on only with chunks.
+        // A registry keeps only whole chunks, and only a chunked upload can resume.
         let chunk = if of.run.rule.in_chunks || is_resumed { *locked(&of.run.chunk) } else { u64::MAX };
         let outcome = match Box::pin(self.send_rest(&mut upload, (*size, chunk), &mut source, (&note, there))).await {
             Ok(()) => self.client.finish_upload(upload, digest, Bytes::new()).await.map_err(TransferError::from),
@@ -240,7 +240,7 @@ impl Attempt<'_> {
             while let Some(mut bytes) = stream.next().await? {
                 let length = bytes.len() as u64;
                 locked(of.task).bytes += length;
-                // A registry without ranges sends what is here already.
+                // A registry without range support resends the bytes already received.
                 let known = usize::try_from(at.saturating_sub(position).min(length)).unwrap_or_default();
                 position += length;
                 at = at.max(position);
@@ -299,7 +299,7 @@ fn upload_note(of: &Transfer<'_>, digest: &Digest) -> String {
     format!("{UPLOADS}{}.{digest}", origin_key(of))
 }
 
-/// Names the other registry by its address, so that no unfinished transfer goes on at another one.
+/// Identifies the other registry by its address, so that no unfinished transfer resumes at a different one.
 fn origin_key(of: &Transfer<'_>) -> String {
     super::origin::of_upstream(&of.run.upstream)
 }

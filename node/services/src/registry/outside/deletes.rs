@@ -1,4 +1,4 @@
-//! Repeats at the other registry what was deleted here. Only what this registry once had is deleted there.
+//! Replicates local deletes to the other registry. Only content that this registry once had is deleted there.
 
 use protocol::{Digest, Reference, Tag};
 use serde_json::json;

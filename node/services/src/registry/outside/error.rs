@@ -1,4 +1,4 @@
-//! Why something was not copied, and whether trying again may help.
+//! Transfer errors, classified by whether a retry may help.
 
 use std::time::Duration;
 
@@ -11,19 +11,19 @@ use crate::registry::{BlobError, InternalFault, ManifestError, TagError, UploadE
 
 #[derive(Debug, thiserror::Error)]
 pub(in crate::registry) enum TransferError {
-    /// The other registry gave no usable answer.
+    /// The other registry gave no usable response.
     #[error(transparent)]
     Upstream(#[from] UpstreamError),
-    /// The other registry said no, with this status.
+    /// The other registry rejected the request with this status.
     #[error("{1}")]
     Declined(u16, String),
-    /// It may be over in a moment.
+    /// A transient error.
     #[error("{0}")]
     Passing(String),
-    /// Something has to change first.
+    /// An error that persists until something changes.
     #[error("{0}")]
     Lasting(String),
-    /// The image is there, but an attachment is not.
+    /// The image was copied, but an attachment was not.
     #[error("{0}")]
     Incomplete(String),
     /// The destination is where this change was first made.
@@ -44,7 +44,7 @@ impl TransferError {
         }
     }
 
-    /// Whether the other registry takes no request at all, so that no other task would fare better.
+    /// Whether the other registry accepts no requests at all, so that every other task would fail too.
     pub(super) const fn is_outage(&self) -> bool {
         matches!(
             self,

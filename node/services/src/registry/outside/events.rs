@@ -1,4 +1,4 @@
-//! What arriving records mean for an event-based rule. They come from this site and from all others.
+//! Derives an event-based rule's work from arriving records, of this site and of all others.
 
 use std::collections::BTreeSet;
 
@@ -17,23 +17,23 @@ use crate::registry::attached::subject_of;
 /// Records read at once.
 pub(super) const PAGE: usize = 256;
 
-/// How many of the newest records are searched for a rule's own.
+/// The number of newest records searched for a rule's own.
 const MAX_SEARCHED: u64 = 200_000;
 
 /// The most manifests that are followed from a referrer to the tags it belongs to, and the most tags of each.
 const MAX_CLIMBED: usize = 256;
 const MAX_TAGS: usize = 1000;
 
-/// An event-based rule, ready to judge records.
+/// An event-based rule, prepared to evaluate records.
 pub(super) struct Watcher<'a> {
     pub(super) registry: &'a Registry,
     pub(super) rule: &'a ReplicationRule,
     pub(super) selection: RuleSelection,
-    /// The origin of what was pulled from the rule's own upstream.
+    /// The origin of content pulled from the rule's own upstream.
     pub(super) upstream: Option<String>,
 }
 
-/// What records call for.
+/// The work that new records require.
 #[derive(Default)]
 pub(super) struct News {
     pub(super) changes: BTreeSet<Change>,
@@ -128,8 +128,8 @@ impl Registry {
         self.directory.read(|book| book.labels_on(name, digest).map(|label| label.is.name.clone()).collect())
     }
 
-    /// The place from which a rule follows the records: just before its own newest one, so that it misses no push that was
-    /// made after it was saved.
+    /// Returns the sequence number from which a rule follows the records: just before its own newest one, so that it
+    /// misses no push made after it was saved.
     pub(super) async fn place_of_rule(&self, id: u32) -> Result<u64, MetaError> {
         let meta = self.store.meta();
         let (mut low, mut last) = (0, u64::MAX);

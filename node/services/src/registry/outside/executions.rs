@@ -20,7 +20,7 @@ use crate::proxy::RemoteName;
 use crate::registry::Registry;
 use crate::registry::governed::{NEEDS_ALL_PROJECTS, trigger_word};
 
-/// Why an execution was not started, stopped or shown.
+/// A failure to start, stop or read an execution.
 #[derive(Debug, thiserror::Error)]
 pub enum ExecutionError {
     /// No such rule, execution or task.
@@ -32,10 +32,10 @@ pub enum ExecutionError {
     /// The caller has the permission, but not for all projects.
     #[error("{NEEDS_ALL_PROJECTS}")]
     Denied,
-    /// The jobs.
+    /// A job error.
     #[error(transparent)]
     Job(#[from] JobError),
-    /// The store.
+    /// A metadata store error.
     #[error(transparent)]
     Meta(#[from] MetaError),
 }
@@ -110,7 +110,7 @@ impl Registry {
         Ok((rule, upstream))
     }
 
-    /// Whether a rule pushes a repository to this name at an upstream without being asked.
+    /// Whether a rule automatically pushes a repository to this name at an upstream.
     pub(super) fn is_pushed_to(&self, here: &RepositoryName, upstream: u32, there: &RemoteName) -> bool {
         let mut rules = self.directory.read(|book| ReplicationRule::all(book, None));
         rules.retain(|it| it.upstream == upstream && !it.pulls && !it.disabled && it.trigger != RuleTrigger::Manual);
@@ -204,7 +204,7 @@ impl Registry {
         shown(&job, self.tally(id).await?).ok_or(ExecutionError::Absent("execution"))
     }
 
-    /// The tasks of an execution. There may be many, so call it as a survey.
+    /// The tasks of an execution. There may be many, so run it as a list query.
     pub async fn execution_tasks(
         &self,
         permit: &SystemPermit,

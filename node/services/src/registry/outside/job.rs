@@ -20,7 +20,7 @@ pub(in crate::registry) struct ReplicationJob {
     pub(super) dry_run: bool,
 }
 
-/// What an execution did.
+/// The result of an execution.
 #[derive(Serialize)]
 pub(in crate::registry) struct Replicated {
     pub(super) repositories: u64,
@@ -38,7 +38,8 @@ impl JobKind for ReplicationJob {
     type Output = Replicated;
     type Error = TransferError;
 
-    // It tries again by itself, for each image. An execution that waits for its registry keeps its turn, so there are many.
+    // The job retries each image itself. An execution that waits for its registry keeps its slot, so there are many
+    // slots.
     const RULES: JobRules = JobRules {
         at_once: 64,
         queue: 2048,

@@ -1,4 +1,4 @@
-//! The tasks of executions, with their logs, as local values. An execution that starts again goes on from them.
+//! The tasks of executions, with their logs, as local values. A restarted execution resumes from them.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,14 @@ use crate::registry::Registry;
 
 const TALLIES: &str = "outside.tally.";
 
-/// Where unfinished uploads to other registries are noted.
+/// The name prefix of unfinished uploads to other registries.
 pub(super) const UPLOADS: &str = "outside.upload.";
 const UPLOAD_KEPT: std::time::Duration = std::time::Duration::from_secs(7 * 24 * 3600);
 
 /// The most tasks of one execution, and of all ended executions together. Older executions keep only their counts.
 pub(super) const MAX_TASKS: usize = 100_000;
 
-/// A log keeps this many of its newest lines, each of at most so many characters.
+/// The number of newest lines that a log keeps, and the most characters of each.
 const LOG_LINES: usize = 200;
 const LINE_LENGTH: usize = 600;
 
@@ -33,7 +33,7 @@ pub(super) struct Change {
     pub(super) repository: String,
     /// The tag or the digest.
     pub(super) reference: String,
-    /// Where a manifest was first deleted. The history of a tag tells that by itself.
+    /// The origin of a manifest's delete. For a tag, its history provides that.
     pub(super) origin: Option<String>,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct StoredTask {
     pub(super) id: u64,
     pub(super) source: String,
     pub(super) destination: String,
-    /// What is left to do after events; `None`: the whole repository is compared.
+    /// The remaining changes from events; `None`: the whole repository is compared.
     pub(super) changes: Option<Vec<Change>>,
     pub(super) only_deletes: bool,
     pub(super) status: ReplicationStatus,
@@ -79,7 +79,7 @@ pub(super) struct Tally {
     pub(super) succeeded: u64,
     pub(super) failed: u64,
     pub(super) bytes: u64,
-    /// What it waits for.
+    /// The reason it is waiting.
     pub(super) waits: String,
     pub(super) first_error: String,
     are_tasks_dropped: bool,
@@ -142,7 +142,7 @@ impl Registry {
         self.outside_value(task_name(execution, id)).await
     }
 
-    /// Removes what belongs to forgotten jobs, the tasks beyond [`MAX_TASKS`], and notes of abandoned uploads.
+    /// Removes the data of forgotten jobs, the tasks beyond [`MAX_TASKS`], and the entries of abandoned uploads.
     pub(super) async fn prune_ledger(&self) -> Result<(), MetaError> {
         let (mut rows, mut kept) = (Vec::<Row>::new(), 0);
         for (execution, mut tally) in self.tallies().await?.into_iter().rev() {

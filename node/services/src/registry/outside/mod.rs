@@ -25,7 +25,7 @@ pub use executions::ExecutionError;
 pub use origin::ChangeCameBack;
 pub(super) use {job::ReplicationJob, selection::RuleSelection};
 
-/// What the executions of one node share.
+/// The state shared by a node's executions.
 #[derive(Debug, Default)]
 pub(super) struct OutsideState {
     /// Content that is being copied, so that no other task copies it too.

@@ -37,7 +37,7 @@ pub(super) fn of_upstream(upstream: &Upstream) -> String {
     name_of(upstream.url.as_bytes())
 }
 
-/// Where the change of this actor was first made; `None`: in this mesh.
+/// Returns the origin of this actor's change; `None`: this mesh.
 pub(super) fn of_actor(actor: &str) -> Option<String> {
     let (_, rest) = actor.rsplit_once(REPLICATED_MARK)?;
     rest.split_once(')').map(|(name, _)| name).filter(|name| is_name(name)).map(str::to_owned)

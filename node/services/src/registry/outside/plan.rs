@@ -44,7 +44,7 @@ impl Run<'_> {
         Ok(tasks)
     }
 
-    /// Whether residency keeps a repository inside. A wildcard passes over it; a rule that names it fails.
+    /// Whether a residency rule keeps a repository in its regions. A wildcard skips it; a rule that names it fails.
     fn is_confined(&self, name: &str) -> bool {
         let is_confined = name.parse().is_ok_and(|name: RepositoryName| self.registry.residency_of(&name).is_some());
         if is_confined {
@@ -65,7 +65,7 @@ impl Run<'_> {
         Ok(!changes.is_empty())
     }
 
-    /// Proxy projects are left out: what they hold is another registry's.
+    /// Lists the local repositories, except in proxy projects, whose content belongs to another registry.
     async fn repositories_here(&self) -> Result<BTreeSet<String>, TransferError> {
         let (mut names, mut after) = (BTreeSet::new(), None);
         loop {

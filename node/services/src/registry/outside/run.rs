@@ -1,4 +1,4 @@
-//! One execution while it runs: its tasks side by side, its bandwidth, and its pauses after errors.
+//! A running execution: its concurrent tasks, its bandwidth, and its pauses after errors.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,7 +30,7 @@ use crate::registry::events::NotedEvent;
 const TASKS_AT_ONCE: usize = 4;
 pub(super) const BLOBS_AT_ONCE: usize = 6;
 
-/// How often one step is tried. The pauses double from one second.
+/// The most attempts at one step. The pauses double from one second.
 const TRIES: u32 = 7;
 const LONGEST_PAUSE: Duration = Duration::from_secs(16);
 
@@ -51,7 +51,7 @@ pub(super) struct Run<'a> {
     /// Locked while it is stored, so that an older count never follows a newer one.
     tally: tokio::sync::Mutex<Tally>,
     is_waiting: AtomicBool,
-    /// Why all that is left fails at once.
+    /// The reason that all remaining work fails at once.
     given_up: Mutex<Option<String>>,
 }
 
@@ -158,7 +158,8 @@ impl<'a> Run<'a> {
         Ok(self.registry.store.meta().put_locals(vec![task.row(self.number), tally.row(self.number)]).await?)
     }
 
-    /// Tells webhooks of a task that failed or copied blobs. The project's members read this, so it names nothing outside.
+    /// Notifies webhooks of a task that failed or copied blobs. The project's members read this, so it names nothing
+    /// external.
     fn note_end(&self, task: &StoredTask) {
         let has_failed = task.status == ReplicationStatus::Failed;
         let (own, way) = if self.rule.pulls { (&task.destination, "from") } else { (&task.source, "to") };
@@ -178,7 +179,7 @@ impl<'a> Run<'a> {
         Ok(self.registry.store.meta().put_locals(vec![task.row(self.number)]).await?)
     }
 
-    /// The client of the upstream with its present login. Fails once the rule no longer says what this execution does.
+    /// Returns the upstream's client with its current login. Fails once the rule no longer matches this execution.
     pub(super) async fn client(&self) -> Result<UpstreamClient, TransferError> {
         if let Some(why) = locked(&self.given_up).clone() {
             return Err(TransferError::Lasting(why));
@@ -211,7 +212,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Notes that something has worked.
+    /// Records a success, which clears the waiting status.
     pub(super) async fn goes_on(&self) -> Result<(), TransferError> {
         if self.is_waiting.swap(false, Ordering::Relaxed) { self.show_waiting(String::new()).await } else { Ok(()) }
     }
@@ -228,7 +229,7 @@ impl<'a> Run<'a> {
         Ok(self.registry.store.meta().put_locals(vec![tally.row(self.number)]).await?)
     }
 
-    /// Waits until the rule's speed allows so many bytes.
+    /// Waits until the rule's speed limit allows `bytes`.
     pub(super) async fn keep_speed(&self, bytes: u64) {
         let pause = locked(&self.throttle).take(self.registry.clock.monotonic(), bytes);
         if !pause.is_zero() {

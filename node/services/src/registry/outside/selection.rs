@@ -1,10 +1,10 @@
-//! What a rule selects, and what it is called at the destination.
+//! The content that a rule selects, and its names at the destination.
 
 use protocol::Tag;
 use protocol::doublestar::Doublestar;
 use protocol::record::governed::{ReplicationRule, RuleFilterKind};
 
-/// The filters of a rule, read.
+/// The parsed filters of a rule.
 #[derive(Clone, Debug, Default)]
 pub(in crate::registry) struct RuleSelection {
     names: Vec<Doublestar>,
@@ -67,7 +67,7 @@ impl RuleSelection {
         self.names.iter().any(|pattern| pattern.spells_project(project))
     }
 
-    /// Whether it looks at labels.
+    /// Whether it filters by labels.
     pub(in crate::registry) fn needs_labels(&self) -> bool {
         !self.labels.is_empty()
     }
@@ -104,8 +104,8 @@ impl RuleSelection {
     }
 }
 
-/// Whether a tag only attaches something to a digest: cosign's tags, and the one that stands in for the referrers API.
-/// What they name is copied with its subject.
+/// Whether a tag only attaches something to a digest: cosign's tags, and the fallback tag of the referrers API. Their
+/// manifests are copied with the subject.
 fn is_attachment(tag: &Tag) -> bool {
     let is_hash = |hex: &str| hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
     let hash = tag.as_str().strip_prefix("sha256-").or_else(|| tag.as_str().strip_prefix("sha512-"));

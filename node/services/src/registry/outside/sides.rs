@@ -49,7 +49,7 @@ impl Transfer<'_> {
         self.run.job.info().id.into()
     }
 
-    /// Refuses a repository that no rule may copy. It is asked again before each image.
+    /// Rejects a repository that no rule may copy. It is checked again before each image.
     pub(super) fn check_repository(&self) -> Result<(), TransferError> {
         let (registry, here) = (self.run.registry, &self.here);
         if registry.mirror.place(here).is_some() {
@@ -66,8 +66,9 @@ impl Transfer<'_> {
         Ok(())
     }
 
-    /// A rule has names, and any account can take a free one. So a project that an ordinary account or a robot created after the rule
-    /// was saved is neither filled nor, under a name that the rule spells out, sent. A transfer keeps to its first project.
+    /// Guards against project takeover: a rule refers to names, and any account can take a free one. So a project that
+    /// an ordinary account or a robot created after the rule was saved is neither written to nor, under a name that the
+    /// rule spells out, sent. A transfer keeps to its first project.
     pub(super) fn check_project(&self) -> Result<(), TransferError> {
         let (rule, selection, name) = (&self.run.rule, &self.run.selection, self.here.project());
         let found = self.run.registry.directory.read(|book| {
@@ -217,8 +218,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// Takes a refusal for absence where it can mean that. Many registries refuse a repository that does not exist yet, and
-    /// Artifactory a tag. The list of tags decides; without one, the push that follows does.
+    /// Treats a rejection as absence where it can mean that. Many registries reject a repository that does not exist
+    /// yet, and Artifactory a tag. The tag list decides; without one, the following push does.
     async fn absent_or<T>(&self, reference: &Reference, error: UpstreamError) -> Result<Option<T>, TransferError> {
         let UpstreamError::Denied { status, .. } = error else { return Err(error.into()) };
         let pushes = !self.of.run.rule.pulls;
@@ -282,7 +283,8 @@ impl Attempt<'_> {
         found.ok_or_else(|| TransferError::Lasting(format!("the source lacks the manifest {digest}")))
     }
 
-    /// By what this registry knows, because some registries count every manifest that is read.
+    /// Returns a manifest's children, from local data if possible, because some registries count every manifest that is
+    /// read.
     pub(super) async fn children_of(&self, digest: Digest) -> Result<Vec<Digest>, TransferError> {
         if self.digest_here(&Reference::Digest(digest)).await?.is_some() {
             return Ok(self.of.run.registry.parts_named(&self.of.here, &digest).await?.1);
@@ -366,7 +368,7 @@ impl Attempt<'_> {
         }
     }
 
-    /// Enters a referrer in the tag that stands in for the referrers API, or (`None`) takes it out.
+    /// Adds a referrer to the fallback tag of the referrers API, or removes it with `None`.
     pub(super) async fn change_referrers_tag(
         &self,
         subject: &Digest,
@@ -396,7 +398,7 @@ impl Attempt<'_> {
         self.put_there(&tag, &own_index(json!({ "manifests": entries }))?).await
     }
 
-    /// Pushes a manifest that is no copy from this registry.
+    /// Pushes a manifest that is not a copy from this registry.
     pub(super) async fn put_there(&self, tag: &Reference, manifest: &StoredManifest) -> Result<(), TransferError> {
         let (content, origin) = ((&manifest.media_type, manifest.bytes.clone()), self.origin_to_send(None)?);
         self.client.put_manifest((&self.of.there, tag), content, &origin, None).await?;

@@ -1,4 +1,4 @@
-//! Work side by side within one task, and locks by digest. [`Locks`] owns the locks that are held or waited for.
+//! Concurrent work within one task, and locks by digest. [`Locks`] owns the locks that are held or waited for.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -12,8 +12,8 @@ use tokio::sync::OwnedMutexGuard;
 
 pub(super) type Work<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Runs `limit` of the pieces at a time, in their order. After an error no more begin; those that run go on to their end,
-/// so that their bytes are not lost. Returns the first error.
+/// Runs `limit` of the futures at a time, in order. After an error no more start; running ones finish, so that their
+/// bytes are not lost. Returns the first error.
 pub(super) async fn side_by_side<E>(limit: usize, pieces: Vec<Work<'_, Result<(), E>>>) -> Result<(), E> {
     let (mut waiting, mut running, mut failure) = (pieces.into_iter(), Vec::new(), None);
     poll_fn(|cx| {
@@ -30,7 +30,7 @@ pub(super) async fn side_by_side<E>(limit: usize, pieces: Vec<Work<'_, Result<()
             return Poll::Ready(failure.take().map_or(Ok(()), Err));
         }
         if running.len() < before {
-            // The next pieces begin after other tasks have had a turn.
+            // Yield to other tasks before the next futures start.
             cx.waker().wake_by_ref();
         }
         Poll::Pending
@@ -38,16 +38,16 @@ pub(super) async fn side_by_side<E>(limit: usize, pieces: Vec<Work<'_, Result<()
     .await
 }
 
-/// What is locked.
+/// The kind of a locked item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Locked {
-    /// A blob or a manifest on its way.
+    /// A blob or a manifest in transfer.
     Content,
     /// The tag that lists the referrers of a manifest.
     ReferrersTag,
 }
 
-/// The upstream that is written (`None`: this registry), and what is locked there.
+/// The upstream that is written (`None`: this registry), and the item locked there.
 type Key = (Option<u32>, Locked, Digest);
 
 #[derive(Debug, Default)]

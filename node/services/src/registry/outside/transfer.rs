@@ -21,14 +21,14 @@ use crate::registry::attached::subject_of;
 /// Tags of one repository that are copied at the same time.
 pub(super) const TAGS_AT_ONCE: usize = 4;
 
-/// How deep indexes and referrers may nest, and how many manifests may belong to one tag.
+/// The maximum nesting depth of indexes and referrers, and the most manifests of one tag.
 const MAX_DEPTH: usize = 16;
 const MAX_MANIFESTS: usize = 50_000;
 
-/// How many versions of a tag are compared with the other side.
+/// The number of a tag's versions compared with the other side.
 const HISTORY: usize = 100;
 
-/// How often the log of a running task is stored.
+/// The interval for storing a running task's log.
 const SAVE_EVERY: Duration = Duration::from_secs(2);
 
 pub(super) struct Transfer<'a> {
@@ -43,7 +43,7 @@ pub(super) struct Transfer<'a> {
     pub(super) listed_there: tokio::sync::OnceCell<Option<BTreeSet<Tag>>>,
     /// The labels at a Harbor that is pulled from.
     pub(super) labels: OnceLock<BTreeMap<Digest, Vec<String>>>,
-    /// What a dry run has counted.
+    /// The digests that a dry run has counted.
     pub(super) counted: Mutex<BTreeSet<Digest>>,
     /// The project of `here`, once it is known.
     pub(super) project: OnceLock<protocol::record::ScopeId>,
@@ -56,11 +56,11 @@ pub(super) struct Transfer<'a> {
 pub(super) struct Provenance<'a> {
     /// The registry where the change was first made.
     pub(super) origin: &'a str,
-    /// `None` for a referrer: no rule goes by its age.
+    /// `None` for a referrer, since no rule depends on its age.
     pub(super) time: Option<SourceTime>,
 }
 
-/// One try at one tag.
+/// One attempt to copy one tag.
 pub(super) struct Attempt<'a> {
     pub(super) of: &'a Transfer<'a>,
     pub(super) client: UpstreamClient,
@@ -139,7 +139,7 @@ impl<'a> Transfer<'a> {
         Ok(Attempt { of: self, client: self.run.client().await?, seen: Mutex::default(), deferred: Mutex::default() })
     }
 
-    /// What is to be compared. Makes the destination's project if there is anything.
+    /// Returns the changes to compare. Creates the destination's project if there are any.
     async fn prepare(&self) -> Result<Vec<Change>, TransferError> {
         let attempt = self.attempt().await?;
         let (changes, repository, only_deletes) = {
@@ -259,8 +259,9 @@ impl Attempt<'_> {
             && run.registry.is_pushed_to(&self.of.here, run.upstream.id, &self.of.there)
     }
 
-    /// Whether the destination has signed too. Cosign keeps all signatures of an image as layers of one manifest, so moving
-    /// its tag back to the source's would remove them. What came from the source is replaced: it may withdraw a signature.
+    /// Whether the destination has added signatures. Cosign keeps all signatures of an image as layers of one manifest,
+    /// so moving its tag back to the source's would remove them. A manifest that came from the source is replaced,
+    /// since the source may withdraw a signature.
     async fn was_added_to(
         &self,
         present: Digest,

@@ -1,7 +1,7 @@
-//! Starts the executions of scheduled and event-based rules. State, for each rule and stored: its last scheduled start,
-//! how far it has read the records, and the changes that are not copied yet.
+//! Starts the executions of scheduled and event-based rules. State, stored for each rule: its last scheduled start, its
+//! read cursor in the records, and the changes not yet copied.
 //!
-//! A rule has one such execution at a time. What happens meanwhile goes into the next one.
+//! A rule has one such execution at a time. Changes made meanwhile go into the next one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,7 +28,7 @@ const STATES: &str = "outside.trigger.";
 const BATCH: usize = 1000;
 const PAGES: usize = 32;
 
-/// How far the place may run ahead of the stored one. Those records are read again after a restart.
+/// The most that the cursor may run ahead of the stored one. Those records are read again after a restart.
 const UNSAVED_PLACES: u64 = 1000;
 
 /// A change that failed is tried again after pauses that double, until it is too old or too many others wait.
@@ -42,7 +42,7 @@ pub(super) type TriggerStates = BTreeMap<u64, TriggerState>;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct TriggerState {
-    /// When the schedule last started an execution.
+    /// The time the schedule last started an execution.
     scheduled: Option<Timestamp>,
     /// The last record that was read, in the order of arrival.
     place: Option<u64>,
@@ -50,7 +50,7 @@ pub(super) struct TriggerState {
     batch: Vec<Change>,
     execution: Option<u64>,
     failed: Vec<FailedChange>,
-    /// How far the records were read without finding anything.
+    /// The position up to which the records were read without a match.
     #[serde(skip)]
     read: u64,
     /// The next scheduled start, and the time it was counted from.
@@ -66,7 +66,8 @@ struct FailedChange {
 }
 
 impl Registry {
-    /// Starts what schedules and records call for. On a site without such rules it only looks into the directory.
+    /// Starts the executions that schedules and records require. On a site without such rules it only reads the
+    /// directory.
     pub(in crate::registry) async fn start_due_replication(&self) {
         let mut rules = self.directory.read(|book| ReplicationRule::all(book, None));
         rules.retain(|rule| !rule.disabled && rule.trigger != RuleTrigger::Manual && rule.site == self.mesh.name());
@@ -121,7 +122,7 @@ impl Registry {
         self.start_rule(ReplicationJob { rule: rule.id, trigger: rule.trigger, dry_run: false }, act).await
     }
 
-    /// Starts that were missed become one.
+    /// Starts a scheduled execution when due. Missed starts are merged into one.
     async fn follow_schedule(&self, rule: &ReplicationRule, state: &mut TriggerState) -> Result<(), ExecutionError> {
         let now = self.now();
         let from = state.scheduled.filter(|last| *last <= now).unwrap_or_default().max(rule.updated);
@@ -200,7 +201,7 @@ impl Registry {
         Ok((news, place))
     }
 
-    /// Notes what an ended execution left undone. One that an administrator stopped is not repeated.
+    /// Records the work that an ended execution left undone. One that an administrator stopped is not repeated.
     async fn after_execution(&self, execution: u64, mut state: TriggerState) -> Result<TriggerState, MetaError> {
         let batch: BTreeSet<Change> = std::mem::take(&mut state.batch).into_iter().collect();
         let job = self.upkeep.jobs().get(&ReplicationJob::RULES.id(execution)).ok();

@@ -1,4 +1,4 @@
-//! Which of the newest images a site lacks, and why.
+//! The newest images that a site lacks, with the reasons.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::policy::{AdminPermit, ProjectPermit};
 use crate::registry::holders::{ANSWER, Lack, Parts, has_parts};
 use crate::registry::{InternalFault, Registry};
 
-/// How long a site may have gone on running after it was last seen: statuses are rare, and reports by others are rounded.
+/// The time a site may have kept running after it was last seen: statuses are rare, and reports by others are rounded.
 const UNSEEN: Duration = Duration::from_secs(3600);
 
 /// The parts that a site has, each with the project in which it has it.
@@ -42,7 +42,7 @@ impl Registry {
         self.mesh.outage(&permit.project().scope, names_sites).await
     }
 
-    /// Which of these images a site lacks. It is asked, unless it is offline.
+    /// Returns those of the images that a site lacks. The site is queried unless it is offline.
     pub async fn missing_at(&self, node: NodeKey, newest: &NewestImages) -> Result<MissingImages, InternalFault> {
         let (mesh, now, roster) = (self.mesh.shown().await, self.clock.now(), self.mesh.records().present());
         let key = node.to_string();
@@ -92,7 +92,7 @@ impl Registry {
         Ok(MissingImages { site: site.site, reachable: held.is_some(), images, checked, more: newest.more })
     }
 
-    /// Which parts of these images a site has; `None` if it does not answer in time.
+    /// Returns the parts of these images that a site has; `None` if it does not respond in time.
     async fn held_at<'a>(
         &self,
         node: NodeKey,
@@ -129,7 +129,7 @@ impl Registry {
     }
 }
 
-/// Why a site that answered lacks an image; `None` if it has all of it.
+/// Returns the reason a responding site lacks an image; `None` if it has all of it.
 fn by_its_answer(
     image: &TaggedImage,
     held: &Held,
@@ -147,7 +147,7 @@ fn by_its_answer(
     })
 }
 
-/// What can be said about an image at a site that gave no answer.
+/// Infers the state of an image at a site that did not respond.
 pub(super) fn without_answer(pushed: Timestamp, site: &SiteOverview, now: Timestamp) -> Why {
     let Some(absence) = &site.absence else { return (MissingState::Unknown, "The site did not answer.".into()) };
     let last_seen = site.last_seen.map(|seconds| before(now, Duration::from_secs(seconds)));

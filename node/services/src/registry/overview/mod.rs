@@ -26,7 +26,7 @@ use crate::policy::AdminPermit;
 pub use newest::NewestImages;
 
 impl Registry {
-    /// What is wrong, the most serious first. Asks no other site.
+    /// Lists the problems, the most serious first. Queries no other site.
     pub async fn problems(&self, _permit: &AdminPermit) -> Result<MeshProblems, InternalFault> {
         let (mesh, now) = (self.mesh.shown().await, self.clock.now());
         let status = Status {

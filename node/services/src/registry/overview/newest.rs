@@ -39,7 +39,8 @@ pub(super) struct TaggedImage {
 }
 
 impl Registry {
-    /// The work of finding the newest images outside of proxy caches. It may take long, so the caller chooses where it runs.
+    /// Returns a future that finds the newest images outside of proxy caches. It may take long, so the caller chooses
+    /// where it runs.
     pub fn newest_images(
         &self,
         _permit: &AdminPermit,

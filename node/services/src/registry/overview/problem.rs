@@ -6,7 +6,7 @@ use protocol::Timestamp;
 use wire::overview::rules::Finding;
 use wire::overview::{MeshProblem, MeshProblems, ProblemKind, ProblemSeverity};
 
-/// Most problems of one kind in an answer, so that no kind crowds out another.
+/// The most problems of one kind in a response, so that no kind crowds out another.
 pub(super) const MAX_OF_KIND: usize = 20;
 
 /// Most characters of a cause. Parts of it come from other sites and from upstreams.
@@ -65,7 +65,8 @@ impl Problem {
         Self(MeshProblem { command: Some(command.into()), ..self.0 })
     }
 
-    /// A command that ends with a name. People paste it into a shell, so there is none if the name is not a plain word.
+    /// Sets a command that ends with a name. Users paste it into a shell, so it is omitted if the name is not a plain
+    /// word.
     pub(super) fn command_for(self, start: &str, name: &str) -> Self {
         let is_plain = name.starts_with(|c: char| c.is_ascii_alphanumeric())
             && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
@@ -91,10 +92,10 @@ pub(super) fn counted(count: usize, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
 }
 
-/// The most serious first. Within a kind, what concerns several sites comes first, then the newest.
+/// Sorts the most serious first. Within a kind, problems of several sites come first, then the newest.
 pub(super) fn ranked(problems: Vec<Problem>) -> MeshProblems {
     let mut problems: Vec<MeshProblem> = problems.into_iter().map(|problem| problem.0).collect();
-    // Some times are known to the second only, and must not reorder the list at each look.
+    // Some times are known only to the second, and must not reorder the list on each request.
     let minute = |problem: &MeshProblem| std::cmp::Reverse(problem.since.map(|since| since.as_secs() / 60));
     problems.sort_by_key(|problem| (problem.severity, problem.kind, problem.site.is_some(), minute(problem)));
     let (all, mut of_kind) = (problems.len(), BTreeMap::<ProblemKind, usize>::new());

@@ -1,4 +1,4 @@
-//! The problems of the mesh and its sites: who is offline or behind, and why. Pure.
+//! The problems of the mesh and its sites: offline and lagging sites, with the causes. Pure.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ const NEW_LINK: Duration = Duration::from_secs(120);
 const SLOW_MICROS: u64 = 1_000_000;
 const LOSSY: f64 = 0.05;
 
-/// What this site knows.
+/// The facts known at this site.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SiteFacts<'a> {
     pub(super) mesh: &'a MeshOverview,
@@ -44,7 +44,7 @@ fn ago(now: Timestamp, seconds: u64) -> Timestamp {
 
 pub(super) fn problems(facts: &SiteFacts<'_>) -> Vec<Problem> {
     let mesh = facts.mesh;
-    // A site that is out knows nothing recent about the others.
+    // A site that is out of the mesh has no recent data about the others.
     if facts.status.out_of_mesh.is_some() {
         return Vec::new();
     }
@@ -156,7 +156,7 @@ fn offline(site: &SiteOverview, facts: &SiteFacts<'_>) -> Problem {
         .command_for("portolan mesh ping", name)
 }
 
-/// What this site finds out about a site from its records and its behaviour.
+/// Returns the problems that this site derives from a site's records and behaviour.
 fn by_records(site: &SiteOverview, facts: &SiteFacts<'_>) -> Vec<Problem> {
     let (name, now, mut found) = (&site.site, facts.now, Vec::new());
     let ends = Timestamp(if site.here { facts.mesh.grant_ends } else { site.grant_ends });
@@ -187,7 +187,7 @@ fn by_records(site: &SiteOverview, facts: &SiteFacts<'_>) -> Vec<Problem> {
     found
 }
 
-/// What a running site reports about itself, or others about it.
+/// Returns the problems that a running site reports about itself, or that others report about it.
 fn reported(site: &SiteOverview) -> Vec<Problem> {
     let name = &site.site;
     let ailment = |cause: &str| {
@@ -205,7 +205,7 @@ fn reported(site: &SiteOverview) -> Vec<Problem> {
     let Some(status) = &site.status else { return Vec::new() };
     let error = Some(status.last_error.as_str()).filter(|error| !error.is_empty());
     if site.here {
-        // The node's own status is newer, and has all else.
+        // The node's own status is newer, and has everything else.
         return Vec::from_iter(error.filter(|_| !status.repeats_node_status()).map(ailment));
     }
     let used = rules::percent_used(status.disk_total.saturating_sub(status.disk_used), status.disk_total);
@@ -218,7 +218,7 @@ fn reported(site: &SiteOverview) -> Vec<Problem> {
     found.into_iter().flatten().collect()
 }
 
-/// When another site was last in sync, if that is too long ago by its own status.
+/// Returns the time another site was last in sync, if that is too long ago by its own status.
 pub(super) fn out_of_sync_since(site: &SiteOverview, mesh: &MeshOverview, now: Timestamp) -> Option<Timestamp> {
     let status = site.status.as_ref().filter(|status| site.hearsay.is_none() && status.lag > max_lag(site, mesh))?;
     Some(ago(now, status.lag.saturating_add(status.age)))

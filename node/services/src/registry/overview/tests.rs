@@ -69,7 +69,7 @@ fn a_site_that_is_cut_off_says_so_once() {
     assert_eq!(kinds(&cut_off), [Kind::CutOff]);
     assert_eq!((cut_off[0].severity, cut_off[0].since), (Error, Some(ago(80))));
     assert_eq!(found(Some(3), shops(), &[]).problems[0].summary, "400 sites are offline.");
-    // Sites that said goodbye are no sign of a fault here, and neither is a single one.
+    // Sites that announced their shutdown do not indicate a fault here, and neither does a single lost one.
     let three = found(Some(80), [lost("a", true), lost("b", true), lost("c", false)], &[]).problems;
     assert_eq!(kinds(&three), [Kind::SiteAway; 3]);
     assert!(three[2].cause.as_ref().unwrap().contains("the fault may be here"), "{three:?}");

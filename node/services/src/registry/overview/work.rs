@@ -17,7 +17,7 @@ use crate::proxy::{UpstreamError, UpstreamStatistics};
 use crate::registry::bringing::ReplicateJob;
 use crate::registry::jobs::{GcJob, ScrubJob};
 
-/// How long the failure of a job is shown that somebody started by hand. No later run may come to replace it.
+/// The time that a manually started job's failure is shown, since no later run may replace it.
 const MANUAL_FAILURE: Duration = Duration::from_secs(24 * 3600);
 
 /// The kinds of job whose last run failed. `jobs` has the newest first.
@@ -52,7 +52,7 @@ pub(super) fn upstream(name: &str, statistics: &UpstreamStatistics, error: Optio
     let low = statistics.allowance.filter(|allowance| allowance.remaining <= allowance.limit / 10);
     let left = low.map(|low| format!("Its last answer said that {} of {} pulls are left", low.remaining, low.limit));
     let is_limited = matches!(error, Some(UpstreamError::Limited { .. }));
-    // A refusal is an answer, and is most often due to a mistyped name.
+    // A rejection is still a response, and is most often due to a mistyped name.
     let failure = error.filter(|error| !is_limited && !matches!(error, UpstreamError::Denied { .. }));
     let problem = if is_limited && statistics.resting {
         limited(format!("The upstream {name} is rate-limiting this site.")).because(left)

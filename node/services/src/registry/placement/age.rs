@@ -23,7 +23,7 @@ const EARLIEST: Timestamp = Timestamp(1_262_304_000_000);
 /// The children of an index that are searched for a time of creation.
 const CHILDREN_READ: usize = 8;
 
-/// The age of a record at which it can no longer belong to a push that is under way.
+/// The age at which a record can no longer belong to a push in progress.
 const UNDER_WAY: Duration = Duration::from_secs(300);
 
 const CREATED: &str = "org.opencontainers.image.created";
@@ -122,7 +122,7 @@ impl Registry {
         Ok(claimed.max(known.unwrap_or_default()).min(self.now()))
     }
 
-    /// The time at which an image says that it was built. An index has that of its first child with such a time.
+    /// Returns an image's stated build time. An index has that of its first child with such a time.
     async fn created(&self, name: &RepositoryName, manifest: &Manifest) -> Result<Option<Timestamp>, InternalFault> {
         let own = self.stated_creation(name, manifest).await;
         for child in manifest.children().iter().take(CHILDREN_READ) {

@@ -44,7 +44,7 @@ fn needed_by(versions: &[Version], has: impl Fn(&Digest) -> bool) -> Vec<Digest>
 impl Registry {
     /// The images of a repository that some site may serve in place of a tag's newest version.
     ///
-    /// A site that does not answer may have any version written before it was last seen. Such a version stays for the
+    /// A site that does not respond may have any version written before it was last seen. Such a version stays for the
     /// period of a delete hold after its successor was written.
     pub(in crate::registry) async fn fallbacks_at_sites(
         &self,

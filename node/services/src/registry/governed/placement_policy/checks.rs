@@ -26,7 +26,7 @@ const MAX_COPIES: u32 = 1000;
 /// The lowest rate and the lowest budget. A lower number is a forgotten unit.
 const MIN_BYTES: u64 = 1000;
 
-/// A list of a policy, and what its entries look like.
+/// A list of a policy, and the format of its entries.
 struct ListRule<'a> {
     field: &'static str,
     entries: &'a BTreeSet<String>,

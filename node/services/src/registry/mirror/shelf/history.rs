@@ -16,16 +16,16 @@ const MAX_EARLIER: usize = 16;
 /// An earlier version counts as used this much later than its tag. So it outlasts images in use, but not for ever.
 const HEAD_START: u64 = 90 * FOR_USE;
 
-/// The past of one tag.
+/// The history of one tag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum TagHistory {
     /// The tag named these cached manifests before, newest first.
     Moved(Vec<Digest>),
-    /// The upstream's last answer was that it has no such tag.
+    /// The upstream last reported that it has no such tag.
     Deleted,
 }
 
-/// The tags of one cache that have a past.
+/// The tag histories of one cache.
 pub(super) type TagHistories = BTreeMap<(RepositoryName, Tag), TagHistory>;
 
 impl Rack {
@@ -50,7 +50,7 @@ impl Rack {
         move |digest, item| item.worth().max(raised.get(digest).copied().unwrap_or(0))
     }
 
-    /// These manifests and all that they name.
+    /// Returns these manifests and all their parts.
     pub(super) fn with_parts(&self, mut waiting: Vec<Digest>) -> BTreeSet<Digest> {
         let mut found = BTreeSet::new();
         while let Some(digest) = waiting.pop() {
@@ -95,7 +95,7 @@ impl Shelf {
         has_grown
     }
 
-    /// Notes that the upstream has deleted a tag.
+    /// Records that the upstream has deleted a tag.
     pub(in super::super) fn tag_deleted(&mut self, (project, repository): Whose<'_>, tag: &Tag) {
         let name = (repository.clone(), tag.clone());
         if let Some(rack) = self.0.get_mut(&project).filter(|rack| rack.tags.contains_key(&name)) {

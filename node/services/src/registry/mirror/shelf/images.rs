@@ -1,5 +1,4 @@
-//! What a cache holds as people look at it: repositories, and the images in them. And what goes with an image that
-//! somebody deletes.
+//! The cache index as repositories and images, for listings, and the items to remove with a deleted image.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -9,31 +8,31 @@ use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 
 use super::{Rack, Shelf, Whose};
 
-/// Entries that are looked at for a list or a size before the shelf is given back to pulls.
+/// The entries visited for a list or a size before the index's lock is released to pulls.
 const STEPS: usize = 4096;
 
-/// An image of a repository, as far as it is known without reading it.
+/// The indexed data of a repository's image, available without reading it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::registry) struct Image {
     /// Its manifest.
     pub(in crate::registry) digest: Digest,
     /// Bytes of the manifest.
     pub(in crate::registry) size: u64,
-    /// When it came.
+    /// The time it was cached.
     pub(in crate::registry) since: Timestamp,
-    /// When it was wanted last.
+    /// The time of its last use.
     pub(in crate::registry) used: Timestamp,
-    /// How often.
+    /// The number of uses.
     pub(in crate::registry) uses: u32,
-    /// What it speaks about.
+    /// Its subject.
     pub(in crate::registry) subject: Option<Digest>,
-    /// The tags that named it last.
+    /// The tags last known to point to it.
     pub(in crate::registry) tags: Vec<Tag>,
-    /// Whether it stands for itself: it speaks about no other, and has a tag or is part of no index here.
+    /// Whether it is top-level: it has no subject, and has a tag or is not part of a cached index.
     pub(in crate::registry) is_listed: bool,
 }
 
-/// Under such a tag a list of what speaks about a manifest is kept: `sha256-…`.
+/// Whether a tag is a referrers tag, `sha256-…`.
 fn is_of_referrers(tag: &Tag) -> bool {
     let parts = tag.as_str().split_once('-');
     parts.is_some_and(|(algorithm, hex)| {
@@ -42,7 +41,7 @@ fn is_of_referrers(tag: &Tag) -> bool {
 }
 
 impl Rack {
-    /// An item of a repository, if it is an image. Adds the entries that it looks at to `steps`.
+    /// Returns a repository's item if it is an image. Adds the number of entries visited to `steps`.
     fn image(&self, repository: &RepositoryName, digest: &Digest, steps: &mut usize) -> Option<Image> {
         *steps += 1;
         let item = self.items.get(digest).filter(|item| item.repositories.contains(repository))?;
@@ -58,7 +57,8 @@ impl Rack {
         Some(Image { digest: *digest, size, since, used, uses, subject, tags, is_listed })
     }
 
-    /// What goes with a manifest: what speaks about it, and what no other manifest of the repository names.
+    /// Returns the items to remove with a manifest: its referrers, and the parts that no other manifest of the
+    /// repository references.
     fn belongings(&self, repository: &RepositoryName, root: &Digest) -> BTreeSet<Digest> {
         // For each part, how many manifests of the repository name it and stay.
         let (mut doomed, mut staying) = (BTreeSet::new(), BTreeMap::new());
@@ -111,7 +111,7 @@ impl Shelf {
         rack.image(repository, digest, &mut 0)
     }
 
-    /// Bytes of a manifest and of what is here of all it names, as far as the first [`STEPS`] descriptors lead.
+    /// Sums the bytes of a manifest and its cached parts, following at most [`STEPS`] descriptors.
     pub(in super::super) fn total(&self, project: &ScopeId, digest: &Digest) -> u64 {
         let Some(rack) = self.0.get(project) else { return 0 };
         let (mut seen, mut waiting, mut total, mut left) = (BTreeSet::new(), vec![*digest], 0, STEPS);
@@ -125,7 +125,7 @@ impl Shelf {
         total
     }
 
-    /// The manifests of a repository that name something, at most `limit`.
+    /// Returns at most `limit` manifests of a repository that reference a part.
     pub(in super::super) fn naming(
         &self,
         (project, repository): Whose<'_>,
@@ -137,18 +137,18 @@ impl Shelf {
         all.filter(|by| rack.is_in(repository, by)).take(limit).collect()
     }
 
-    /// A tag that named a manifest last.
+    /// Returns a tag last known to point to a manifest.
     pub(in super::super) fn tag_of(&self, (project, repository): Whose<'_>, digest: &Digest) -> Option<Tag> {
         self.0.get(&project)?.tags_of(repository, digest).next().cloned()
     }
 
-    /// The repositories a project's cache has something of.
+    /// Returns a project's repositories that have cached content.
     pub(in super::super) fn repositories(&self, project: &ScopeId) -> BTreeSet<RepositoryName> {
         let rack = self.0.get(project);
         rack.into_iter().flat_map(|rack| rack.by_repository.keys().cloned()).collect()
     }
 
-    /// What is to go when an image of a repository does, the image last; without one, all of the repository.
+    /// Returns the items to remove with an image, the image last. Without an image, returns the whole repository.
     pub(in super::super) fn going(&self, (project, repository): Whose<'_>, image: Option<&Digest>) -> Vec<Digest> {
         let Some(rack) = self.0.get(&project) else { return Vec::new() };
         let Some(image) = image else {
@@ -159,7 +159,7 @@ impl Shelf {
         going.into_iter().chain(root).collect()
     }
 
-    /// A repository has something no more, nor the tags that named it.
+    /// Removes an item from a repository, with the tags that pointed to it.
     pub(in super::super) fn left(&mut self, (project, repository): Whose<'_>, digest: &Digest) {
         let Some(rack) = self.0.get_mut(&project) else { return };
         for tag in rack.tags_of(repository, digest).cloned().collect::<Vec<_>>() {
@@ -242,7 +242,7 @@ mod tests {
         for index in 2..=200 {
             shelf.manifest((HUB, &app()), (blob(index), 0), &[(blob(1), 0)], None, at).unwrap();
         }
-        // Each layer that is looked at adds one byte.
+        // Each visited layer adds one byte.
         assert_eq!(shelf.total(&HUB, &blob(2)), STEPS as u64 - 1);
         let (mut found, mut after, mut turns) = (Vec::new(), None, 0);
         while turns == 0 || after.is_some() {

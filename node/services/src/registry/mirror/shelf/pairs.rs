@@ -13,7 +13,7 @@ impl<A, B, V> Default for Pairs<A, B, V> {
 }
 
 impl<A: Ord + Copy, B: Ord, V> Pairs<A, B, V> {
-    /// A pair that is known keeps its value.
+    /// Inserts a pair. An existing pair keeps its value.
     pub(super) fn insert(&mut self, first: A, second: B, value: V) {
         self.0.entry((first, Some(second))).or_insert(value);
     }
@@ -27,7 +27,7 @@ impl<A: Ord + Copy, B: Ord, V> Pairs<A, B, V> {
         self.of_from(first, None)
     }
 
-    /// The same from a second key on.
+    /// Like `of`, starting at a second key.
     pub(super) fn of_from(&self, first: A, from: Option<B>) -> impl Iterator<Item = (&B, &V)> {
         let pairs = self.0.range((first, from)..).take_while(move |((of, _), _)| *of == first);
         pairs.filter_map(|((_, second), value)| Some((second.as_ref()?, value)))

@@ -1,8 +1,8 @@
-//! The memory that the shelf may take. It is counted in entries: a piece of content, a repository that has it, a
-//! descriptor of a manifest, and two for a tag.
+//! The memory limit of the cache index. It is counted in entries: one for an item, for each repository that has it and
+//! for each descriptor of a manifest, and two for a tag.
 //!
-//! Above its share a cache is evicted from. Until that has happened it takes no large manifest, and a quarter more of
-//! the rest.
+//! A cache above its share is subject to eviction. Until then it accepts no large manifest, and up to a quarter more of
+//! other entries.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use super::{AHEAD, Item, Rack, Shelf, TagHistory, Victim, Whose};
 pub(in super::super) const PROJECT_ENTRIES: usize = 400_000;
 /// Most entries of all projects.
 const NODE_ENTRIES: usize = 600_000;
-/// A manifest with more descriptors is large. Runtimes take no image with half as many layers.
+/// A manifest with more descriptors is large. Runtimes reject an image with half as many layers.
 pub(super) const MANY_PARTS: usize = 256;
 /// A tag is in two indexes.
 pub(super) const TAG_ENTRIES: usize = 2;
@@ -31,7 +31,8 @@ impl Rack {
         self.items.len() + self.links + self.parts + TAG_ENTRIES * self.tags.len()
     }
 
-    /// What is not pinned, in the order of going. Large manifests are first, so that a few of them push out no images.
+    /// Returns the unpinned items in eviction order. Large manifests come first, so that a few of them can't displace
+    /// images.
     fn by_expense(&self, pinned: &BTreeSet<Digest>) -> Vec<(&Digest, &Item)> {
         let mut all: Vec<_> = self.items.iter().filter(|(digest, _)| !pinned.contains(*digest)).collect();
         let score = self.scores();
@@ -41,7 +42,7 @@ impl Rack {
 }
 
 impl Shelf {
-    /// The entries that a project may keep. If the node has too many, the projects with the most give way.
+    /// The entries that a project may keep. If the node has too many, the largest projects are cut first.
     pub(in super::super) fn share(&self) -> usize {
         let mut sizes: Vec<usize> = self.0.values().map(Rack::entries).collect();
         sizes.sort_unstable();
@@ -65,7 +66,8 @@ impl Shelf {
                 || own + entries <= self.share())
     }
 
-    /// Whether [`Shelf::manifest`] would take a manifest with so many descriptors. It always takes one that it has.
+    /// Whether [`Shelf::manifest`] would accept a manifest with this many descriptors. It always accepts one that it
+    /// has.
     pub(in super::super) fn takes(&self, (project, repository): Whose<'_>, digest: &Digest, parts: usize) -> bool {
         let item = self.0.get(&project).and_then(|rack| rack.items.get(digest));
         let parts = if item.is_some_and(|item| !item.parts.is_empty()) { 0 } else { parts };
@@ -79,7 +81,7 @@ impl Shelf {
         self.0.get(project).is_some_and(|rack| rack.entries() > share)
     }
 
-    /// Forgets the tags whose manifests are not here. A pull notes them again.
+    /// Removes the tags whose manifests are not cached. A pull adds them again.
     pub(in super::super) fn forget_loose_tags(&mut self, project: &ScopeId) {
         let Some(Rack { tags, tagged, items, histories, .. }) = self.0.get_mut(project) else { return };
         tags.retain(|name, digest| {
@@ -92,7 +94,7 @@ impl Shelf {
         });
     }
 
-    /// What goes so that a project has a little less than its share, once the tags of that are forgotten too.
+    /// Selects the items to evict so that a project is slightly below its share, once their tags are removed too.
     pub(in super::super) fn crowding(
         &self,
         project: &ScopeId,
@@ -111,8 +113,9 @@ impl Shelf {
         victims
     }
 
-    /// For a shelf that was read and has no indexes yet: forgets the descriptors of large manifests beyond each project's share.
-    /// Their bytes still count, and they are not served before they are noted again. The keeper evicts any further excess.
+    /// Drops the descriptors of large manifests beyond each project's share, for a freshly loaded `Shelf` without
+    /// indexes. Their bytes still count, and they are not served until they are added again. The keeper evicts any
+    /// further excess.
     pub(super) fn shed(&mut self, is_pinned: impl Fn(&ScopeId, &RepositoryName, &Tag) -> bool) {
         let share = self.share();
         for (project, rack) in self.0.iter_mut().filter(|(_, rack)| rack.entries() > share) {
@@ -147,14 +150,14 @@ mod tests {
         "hub/library/app".parse().unwrap()
     }
 
-    /// Offers manifests that name one layer so many times; how many were taken.
+    /// Offers manifests that each name one layer `parts` times. Returns the number accepted.
     fn offer(shelf: &mut Shelf, project: ScopeId, manifests: std::ops::Range<u32>, parts: usize) -> usize {
         let parts = vec![(blob(0), 1); parts];
         let mut note = |n: &u32| shelf.manifest((project, &app()), (blob(*n), 9), &parts, None, Timestamp((*n).into()));
         manifests.filter(|n| note(n).is_ok()).count()
     }
 
-    /// As the keeper does.
+    /// Evicts as the keeper does.
     fn evict(shelf: &mut Shelf) {
         let share = shelf.share();
         for project in shelf.projects() {
