@@ -1,7 +1,7 @@
 //! The `Range` header of a blob request (RFC 9110 section 14) and the `Content-Range` of an upload chunk.
 
-/// Most ranges one request may name: as many as clients ask for that fetch only those files of a layer that they lack. More
-/// are answered with the whole blob, as RFC 9110 14.2 allows.
+/// The most ranges in one request, enough for clients that fetch only the missing files of a layer. A request with more
+/// gets the whole blob, as RFC 9110 14.2 allows.
 pub const MAX_RANGES: usize = 1024;
 
 /// One satisfiable range of a blob: `start..=end`, both inside it.
@@ -22,15 +22,15 @@ impl ByteRange {
     }
 }
 
-/// What a `Range` header asks of a blob of a known size.
+/// A `Range` header resolved against a blob of known size.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RangeSet {
-    /// The whole blob: no header, another unit, a malformed one (RFC 9110 14.2 lets the server ignore it), or more
-    /// ranges than are worth answering.
+    /// The whole blob: no header, another unit, a malformed header (RFC 9110 14.2 lets the server ignore it), or too
+    /// many ranges.
     Whole,
     /// These parts, in the order asked for, never empty.
     Parts(Vec<ByteRange>),
-    /// Well formed, and nothing of it lies inside the blob: 416.
+    /// Well formed, but entirely outside the blob: 416.
     Unsatisfiable,
 }
 
@@ -94,8 +94,8 @@ fn number(text: &str) -> Option<u64> {
     Some(text.parse().unwrap_or(u64::MAX))
 }
 
-/// Reads the `Content-Range` of an upload chunk, `start-end` (distribution-spec, "Pushing a blob in chunks"), with
-/// `bytes ` before it and `/size` behind it tolerated as RFC 9110 writes them.
+/// Parses the `Content-Range` of an upload chunk, `start-end` (distribution-spec, "Pushing a blob in chunks").
+/// Tolerates the `bytes ` prefix and `/size` suffix of RFC 9110.
 #[must_use]
 pub fn parse_chunk(header: &str) -> Option<ByteRange> {
     let text = header.trim();

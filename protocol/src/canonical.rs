@@ -1,32 +1,32 @@
-//! One encoding for everything that is signed, hashed or sent between sites.
+//! The canonical encoding of everything that is signed, hashed or sent between sites.
 //!
-//! The format is postcard (<https://postcard.jamesmunns.com/wire-format>). By itself it reads more than it writes (a
-//! number may be padded), so [`decode`] writes what it read and compares: a value has exactly one encoding, or its hash
-//! would not be its name. Holds no state.
+//! The format is postcard (<https://postcard.jamesmunns.com/wire-format>). Postcard accepts more than it writes (a
+//! number may be padded), so [`decode`] re-encodes and compares. A value must have exactly one encoding for its hash to
+//! identify it.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Bytes that are not the one encoding of a value of the type asked for.
+/// The error for bytes that are not a canonical encoding of the requested type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not the canonical encoding of {0}")]
 pub struct NotCanonical(pub &'static str);
 
-/// The encoding of a value.
+/// Encodes a value.
 #[must_use]
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    // Fails for types that do not know their length only; those of this crate do.
+    // Fails only for types of unknown length, and this crate has none.
     postcard::to_stdvec(value).unwrap_or_default()
 }
 
-/// Reads the one encoding; bytes left over are an error.
+/// Decodes a canonical encoding. Trailing bytes are an error.
 pub fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, NotCanonical> {
     let error = NotCanonical(std::any::type_name::<T>());
     let value = postcard::from_bytes(bytes).map_err(|_| error)?;
     if encode(&value) == bytes { Ok(value) } else { Err(error) }
 }
 
-/// Reads the one encoding from the front of `bytes`, and returns the bytes after it.
+/// Decodes a canonical encoding from the front of `bytes` and returns the remainder.
 pub fn take<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), NotCanonical> {
     let error = NotCanonical(std::any::type_name::<T>());
     let (value, rest) = postcard::take_from_bytes(bytes).map_err(|_| error)?;

@@ -10,22 +10,22 @@ use crate::record::{GrantAction, MAX_PREV, Record, RecordId, RecordLookup, Scope
 use crate::trust::MeshTrust;
 use crate::view::{Topic, View, ViewStore};
 
-/// Stands before the actor of a delete that a retention rule made. No account's name contains a colon.
+/// The actor prefix of a delete made by a retention rule. Account names never contain a colon.
 pub const RETENTION_ACTOR: &str = "retention:";
 
-/// The longest time for which no hold ends after a start or a jump of the clock.
+/// The longest pause in hold expiry after a start or a clock jump.
 const LONGEST_PAUSE: Duration = Duration::from_secs(6 * 3600);
 
 /// A step of the clock beyond this is a jump.
 const JUMP: Duration = Duration::from_secs(3600);
 
-/// Whether a node puts anything on hold: only once its mesh has had a second site.
+/// Whether a node holds deletes, which it does only once its mesh has had a second site.
 #[must_use]
 pub fn holds_deletes(trust: &MeshTrust, me: NodeKey) -> bool {
     trust.nodes().any(|node| node != me && node != *trust.root())
 }
 
-/// A site that handed a request to an authority, by the first bytes of its key.
+/// A site that forwarded a request to an authority, identified by the first bytes of its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForwardingSite([u8; 8]);
 
@@ -36,14 +36,15 @@ impl ForwardingSite {
         Self(node.0.first_chunk().copied().unwrap_or_default())
     }
 
-    /// Ends the actor of the deletes that the authority writes for it, so that they can be undone if it was stolen.
+    /// Returns the actor suffix of the deletes that the authority writes for this site, so that they can be undone if
+    /// the site was stolen.
     #[must_use]
     pub fn actor_suffix(self) -> String {
         format!(" via:{:016x}", u64::from_be_bytes(self.0))
     }
 }
 
-/// Why a manifest is no longer alive.
+/// The reason a manifest is no longer alive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HoldCause {
     /// This site deleted it, or its project.
@@ -53,7 +54,7 @@ pub struct HoldCause {
 }
 
 impl HoldCause {
-    /// The cause for the topic of a manifest that is not alive, at the site `me`.
+    /// Determines the cause for a manifest topic that is not alive, at the site `me`.
     #[must_use]
     pub fn of<K: ViewStore>(
         view: &View<K>,
@@ -85,18 +86,18 @@ impl HoldCause {
         }
     }
 
-    /// When the hold starts. The time of the newest record corrects a clock that is behind.
+    /// Returns the start of the hold. The time of the newest record corrects a clock that is behind.
     ///
-    /// After a retention rule, the time that the image spent without a tag counts. `last_tagged` must be what this site
-    /// saw itself, because a captured site dates its records as it likes.
+    /// After a retention rule, the time that the image spent untagged counts. `last_tagged` must be observed locally,
+    /// because a compromised site can forge the dates of its records.
     #[must_use]
     pub fn start(self, now: Timestamp, newest_record: Timestamp, last_tagged: Timestamp) -> Timestamp {
         if self.by_retention { last_tagged } else { now.max(newest_record) }
     }
 }
 
-/// Says which holds are over. None is for a while after a start, so that a site that was switched off hears of
-/// verdicts first, and after a jump of the clock, so that a wrong date can be corrected.
+/// The clock that expires holds. Expiry pauses after a start, so that a site that was off receives revocations first,
+/// and after a clock jump, so that a wrong date can be corrected.
 #[derive(Clone, Copy, Debug)]
 pub struct HoldClock {
     wall: Timestamp,
@@ -110,7 +111,7 @@ impl HoldClock {
         Self { wall, monotonic }
     }
 
-    /// Holds that started at or before the answer have lasted for `period`.
+    /// Returns the cutoff: holds that started at or before it have lasted for `period`.
     pub fn expired_through(&mut self, period: Duration, wall: Timestamp, monotonic: Duration) -> Option<Timestamp> {
         let expected = self.wall.plus(monotonic.saturating_sub(self.monotonic));
         if wall.since(expected).max(expected.since(wall)) > JUMP {

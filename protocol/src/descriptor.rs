@@ -1,4 +1,4 @@
-//! Descriptors: how one piece of content points at another (image-spec `descriptor.md`).
+//! Descriptors, the references between pieces of content (image-spec `descriptor.md`).
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -8,13 +8,13 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::digest::Digest;
 use crate::media_type::MediaType;
 
-/// A pointer to content: what it is, how long it is, what its bytes hash to.
+/// A reference to content: its media type, size and digest.
 ///
-/// Only the fields a registry acts on are kept; the manifest's exact bytes hold the rest.
+/// Only the fields a registry acts on are kept. The manifest's exact bytes hold the rest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Descriptor {
-    /// What the content is.
+    /// The media type of the content.
     pub media_type: MediaType,
     /// Its content address.
     pub digest: Digest,
@@ -45,7 +45,7 @@ fn parsed<T: FromStr<Err: ToString>>(text: impl AsRef<str>) -> Result<T, String>
     text.as_ref().parse().map_err(|error: T::Err| error.to_string())
 }
 
-/// Writers in Go say `null` for a map without entries.
+/// Accepts `null`, which Go encoders write for an empty map.
 fn or_none<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
     Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }

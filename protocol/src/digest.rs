@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use sha2::Digest as _;
 use sha2::digest::common::hazmat::{SerializableState, SerializedState};
 
-/// A registered digest algorithm. Others are refused at the border.
+/// A registered digest algorithm. Others are rejected on input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Algorithm {
     /// SHA-256, the algorithm every implementation supports.
@@ -62,7 +62,7 @@ impl FromStr for Algorithm {
     }
 }
 
-/// Why a string is no digest. The text never repeats the input: it may be hostile and long.
+/// A digest parse error. The message never repeats the input, which may be hostile and long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DigestError {
     /// No colon between algorithm and hash.
@@ -225,7 +225,8 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// Text where people read along (JSON, TOML), else the bytes of [`Digest::to_key`], half as long.
+/// Serializes as text in human-readable formats (JSON, TOML), otherwise as the bytes of [`Digest::to_key`], half as
+/// long.
 impl Serialize for Digest {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
@@ -258,8 +259,8 @@ impl<'de> Deserialize<'de> for Digest {
     }
 }
 
-/// A running hash whose state can be written down and taken up again, so that an upload survives a restart without
-/// reading its bytes twice.
+/// An incremental hash whose state can be saved and restored, so that an upload survives a restart without rereading
+/// its bytes.
 #[derive(Clone)]
 pub struct Hasher(State);
 
@@ -270,7 +271,7 @@ enum State {
 }
 
 impl Hasher {
-    /// A hash of nothing yet.
+    /// Creates an empty hasher.
     #[must_use]
     pub fn new(algorithm: Algorithm) -> Self {
         Self(match algorithm {
@@ -288,7 +289,7 @@ impl Hasher {
         }
     }
 
-    /// Takes in the next bytes, in order.
+    /// Hashes the next bytes.
     pub fn update(&mut self, bytes: &[u8]) {
         match &mut self.0 {
             State::Sha256(h) => h.update(bytes),
@@ -296,7 +297,7 @@ impl Hasher {
         }
     }
 
-    /// The digest of everything taken in.
+    /// Returns the digest of all input.
     #[must_use]
     pub fn finish(self) -> Digest {
         let mut bytes = [0; 64];
@@ -317,10 +318,10 @@ impl Hasher {
         }
     }
 
-    /// Takes up a saved state; `None` when the bytes are no state of that algorithm.
+    /// Restores a saved state. Returns `None` if the bytes are not a valid state of that algorithm.
     #[must_use]
     pub fn restore(algorithm: Algorithm, saved: &[u8]) -> Option<Self> {
-        // The library takes any count, and overflows when the length is worked out at the end.
+        // The library accepts any count and overflows when it computes the final length.
         if blocks(algorithm, saved)? > MAX_BLOCKS {
             return None;
         }
@@ -337,11 +338,11 @@ impl Hasher {
     }
 }
 
-/// Most blocks a state that is taken up may have counted: half an exbibyte of SHA-256, an exbibyte of SHA-512. More than
-/// any blob has, and so far below the 2^64 bits SHA-256 can count that no number of further bytes reaches them.
+/// The largest block count of a restored state: half an exbibyte of SHA-256, an exbibyte of SHA-512. That exceeds any
+/// blob, and is so far below the 2^64 bits SHA-256 can count that further input never reaches them.
 const MAX_BLOCKS: u128 = 1 << 53;
 
-/// The number of blocks a saved state has taken in, which stands in little-endian order behind the chaining value.
+/// Returns the block count of a saved state, stored little-endian after the chaining value.
 fn blocks(algorithm: Algorithm, saved: &[u8]) -> Option<u128> {
     Some(match algorithm {
         Algorithm::Sha256 => u64::from_le_bytes(saved.get(32..40)?.try_into().ok()?).into(),
@@ -394,7 +395,7 @@ mod tests {
                 saved[at + byte] = 0x10;
                 let restored = Hasher::restore(algorithm, &saved);
                 assert_eq!(restored.is_some(), taken, "{algorithm}, byte {byte}");
-                // What is taken up can be finished: this overflowed.
+                // Finishing a restored state must not overflow.
                 let _ = restored.map(Hasher::finish);
             }
             assert!(Hasher::restore(algorithm, &saved[..at]).is_none());

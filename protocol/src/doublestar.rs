@@ -16,7 +16,7 @@ enum Token {
 }
 
 impl Token {
-    /// Whether it stands for this one character.
+    /// Whether the token matches this character.
     fn fits(&self, byte: u8) -> bool {
         match self {
             Self::Star => false,
@@ -39,17 +39,17 @@ impl Token {
 /// `None` is `**`.
 type Component = Option<Vec<Token>>;
 
-/// A pattern that was read.
+/// A parsed pattern.
 #[derive(Clone, Debug)]
 pub struct Doublestar {
     alternatives: Vec<(String, Vec<Component>)>,
 }
 
 impl Doublestar {
-    /// Reads a pattern.
+    /// Parses a pattern.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// A message that describes the problem.
     pub fn parse(text: &str) -> Result<Self, String> {
         if text.len() > MAX_LENGTH {
             return Err(format!("it has more than {MAX_LENGTH} characters"));
@@ -80,14 +80,14 @@ impl Doublestar {
         let parts: Vec<&str> = name.split('/').collect();
         let fits = |one: &Component, part: &&str| one.as_ref().is_some_and(|tokens| matches_part(tokens, part));
         self.alternatives.iter().any(|(_, components)| {
-            // `team/**` is what lies below `team`.
+            // `team/**` matches only names below `team`.
             let needs_more = components.last() == Some(&None);
             let parts = if needs_more { parts.split_last().map_or(&[][..], |(_, before)| before) } else { &parts[..] };
             wildcard(components, parts, Option::is_none, fits)
         })
     }
 
-    /// The patterns that its braces give.
+    /// The patterns after brace expansion.
     pub fn expanded(&self) -> impl Iterator<Item = &str> {
         self.alternatives.iter().map(|(text, _)| text.as_str())
     }
@@ -119,13 +119,13 @@ impl Doublestar {
         Some(all)
     }
 
-    /// How many patterns its braces give.
+    /// The number of patterns after brace expansion.
     #[must_use]
     pub const fn choices(&self) -> usize {
         self.alternatives.len()
     }
 
-    /// The characters of all those patterns. Memory and the time of a match grow with it.
+    /// The total length of the expanded patterns. Memory and matching time grow with it.
     #[must_use]
     pub fn expanded_length(&self) -> usize {
         self.alternatives.iter().map(|(text, _)| text.len() + 1).sum()
@@ -137,13 +137,13 @@ impl Doublestar {
         self.alternatives.iter().any(|(text, _)| matches!(text.as_str(), "*" | "**"))
     }
 
-    /// All that it matches, if it has no wildcard.
+    /// Returns every name that the pattern matches, if it has no wildcard.
     #[must_use]
     pub fn exact(&self) -> Option<Vec<&str>> {
         self.alternatives.iter().map(|(text, _)| literal(text)).collect()
     }
 
-    /// The first components of all that it matches, if they have no wildcard.
+    /// Returns the first component of each alternative, if none has a wildcard.
     #[must_use]
     pub fn exact_projects(&self) -> Option<Vec<&str>> {
         self.alternatives.iter().map(|(text, _)| literal(text.split('/').next()?)).collect()
@@ -160,7 +160,7 @@ fn literal(text: &str) -> Option<&str> {
     (!text.contains(['*', '?', '['])).then_some(text)
 }
 
-/// The pattern once for each choice of its first braces; `None` if it has none.
+/// Expands the first pair of braces. Returns `None` if there is none.
 fn expand_first(text: &str) -> Result<Option<Vec<String>>, String> {
     let Some(start) = text.find('{') else {
         return if text.contains('}') { Err("a } has no {".into()) } else { Ok(None) };

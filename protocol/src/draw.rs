@@ -1,7 +1,7 @@
-//! Draws of the machines: from a seed that is given to them, so that nothing here asks for randomness.
+//! Seeded random numbers, so that the state machines need no source of entropy.
 //!
-//! A machine owns its [`SeededRandom`]. With a secret seed nobody outside can foresee what it draws: which peers it
-//! tries, and when, is not for others to choose.
+//! Each machine owns its [`SeededRandom`]. With a secret seed, outsiders cannot predict or choose which peers it tries,
+//! or when.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ impl std::fmt::Debug for SeededRandom {
 }
 
 impl SeededRandom {
-    /// The sequence of a seed, which must be random and used for nothing else.
+    /// Creates a generator. The seed must be random and used for nothing else.
     #[must_use]
     pub const fn new(seed: [u8; 32]) -> Self {
         Self { seed, drawn: 0 }
@@ -50,17 +50,17 @@ impl SeededRandom {
         Duration::from_nanos(self.below(nanos) as u64)
     }
 
-    /// Between half of `usual` and one and a half: so that sites started together do not stay in step.
+    /// Returns 0.5 to 1.5 times `usual`, as jitter so that sites started together do not stay in step.
     pub fn about(&mut self, usual: Duration) -> Duration {
         usual / 2 + self.up_to(usual)
     }
 
-    /// One of them.
+    /// Picks a random element.
     pub fn one<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
         from.get(self.below(from.len()))
     }
 
-    /// Puts the first `count` in random order: a sample of that size, in front.
+    /// Moves a random sample of `count` items to the front, in random order.
     pub fn shuffle<T>(&mut self, items: &mut [T], count: usize) {
         for at in 0..count.min(items.len()) {
             let with = at + self.below(items.len() - at);

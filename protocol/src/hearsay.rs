@@ -1,29 +1,29 @@
-//! What time it is, by what other sites say: for a site whose own clock is behind. Pure; holds no state.
+//! An estimate of the time from the clocks of peers, for a site whose own clock is behind.
 //!
-//! Who lies about the time should gain as little as possible. So the least is believed that both the authorities and
-//! most of those that answer agree to, and nothing at all when neither an authority nor three sites answer.
+//! To limit the gain from lying, the estimate is the earliest time that both the authorities and a majority of the
+//! responding peers support. There is no estimate unless an authority or three sites respond.
 
 use crate::Timestamp;
 
-/// So many have to answer before most of them are worth more than one.
+/// The number of responses needed before a majority counts.
 pub const QUORUM: usize = 3;
 
-/// What a site says the time is, by a clock of its own.
+/// The time that a site reports from its own clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeClaim {
-    /// The time, as of the moment at which all are compared.
+    /// The reported time, adjusted to the moment at which all claims are compared.
     pub moment: Timestamp,
-    /// Whether it is an authority, whose word can end a site anyway.
+    /// Whether the site is an authority, which could revoke a site anyway.
     pub authority: bool,
 }
 
-/// The time that can be believed; `None` when too few answer.
+/// Returns the time that can be trusted, or `None` if too few sites responded.
 #[must_use]
 pub fn agreed(said: &[TimeClaim]) -> Option<Timestamp> {
     let by_authorities = said.iter().filter(|one| one.authority).map(|one| one.moment).min();
     let mut moments: Vec<Timestamp> = said.iter().map(|one| one.moment).collect();
     moments.sort_unstable();
-    // The lower of two in the middle.
+    // The lower median.
     let middle = moments.len().saturating_sub(1) / 2;
     let by_most = moments.get(middle).copied().filter(|_| moments.len() >= QUORUM);
     match (by_authorities, by_most) {
@@ -60,7 +60,7 @@ mod tests {
     }
 
     proptest! {
-        /// Fewer than half can't take a site further than the others would.
+        /// A minority cannot move a site's time beyond what the others report.
         #[test]
         fn a_minority_takes_nobody_ahead(
             honest in prop::collection::vec((NOW..NOW + 100, any::<bool>()), 2..8),
@@ -73,7 +73,7 @@ mod tests {
             }
         }
 
-        /// Nor can anybody, whoever they are, go beyond an authority that says the truth.
+        /// No set of liars can move the time beyond that of an honest authority.
         #[test]
         fn one_honest_authority_holds_everybody_back(liars in prop::collection::vec((any::<u64>(), any::<bool>()), 0..8)) {
             let liars = liars.iter().map(|(moment, authority)| said(*moment, *authority));

@@ -1,8 +1,8 @@
-//! Who signs: the ed25519 key of a node, and signatures that every site judges alike.
+//! The ed25519 keys of nodes, and signatures that every site verifies identically.
 //!
-//! Signatures follow ZIP 215 (<https://zips.z.cash/zip-0215>), which says for every edge case whether a signature is
-//! valid. RFC 8032 leaves some open, and two sites that read it differently would hold different sets for ever; also,
-//! only so do [`verify`] and [`verify_batch`] accept the same. Holds no state.
+//! Signatures follow ZIP 215 (<https://zips.z.cash/zip-0215>), which defines validity for every edge case. RFC 8032
+//! leaves some open, and two sites that read it differently would diverge permanently. ZIP 215 also makes [`verify`]
+//! and [`verify_batch`] accept the same signatures.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -12,26 +12,26 @@ use ed25519_zebra::{SigningKey, VerificationKey, VerificationKeyBytes, batch};
 use rand_core::{TryCryptoRng, TryRng};
 use serde::{Deserialize, Serialize};
 
-/// The public key of a node: its name in everything signed. Any 32 bytes; those that are no point on the curve verify
-/// nothing.
+/// The public key of a node, which identifies it in everything signed. It may be any 32 bytes. Keys that are not a
+/// curve point verify nothing.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeKey(pub [u8; 32]);
 
-/// The secret half. Never leaves the node; shows nothing when printed.
+/// The secret key. It never leaves the node and is redacted when printed.
 #[derive(Clone)]
 pub struct NodeSecret(SigningKey);
 
-/// An ed25519 signature, not yet judged.
+/// An unverified ed25519 signature.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Signature(pub [u8; 64]);
 
-/// A text that is no node key.
+/// The error for a string that is not a node key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a node key must be 64 hexadecimal digits")]
 pub struct NotAKey;
 
 impl NodeSecret {
-    /// The secret made from 32 random bytes, which the caller draws and keeps.
+    /// Derives the secret from 32 random bytes, which the caller generates and stores.
     #[must_use]
     pub fn from_seed(seed: [u8; 32]) -> Self {
         Self(SigningKey::from_bytes(&seed))
@@ -43,7 +43,7 @@ impl NodeSecret {
         self.0.to_bytes()
     }
 
-    /// The public half.
+    /// The public key.
     #[must_use]
     pub fn key(&self) -> NodeKey {
         NodeKey(VerificationKeyBytes::from(&self.0).into())
@@ -63,10 +63,10 @@ pub fn verify(key: &NodeKey, message: &[u8], signature: &Signature) -> bool {
     VerificationKey::try_from(key.0).is_ok_and(|key| key.verify(&signature, message).is_ok())
 }
 
-/// What [`verify`] says of each, at about half the cost when all are good.
+/// Returns the result of [`verify`] for each entry, at about half the cost when all are valid.
 ///
-/// The random coefficients of the batch equation are drawn from a hash over the whole batch: nobody can know them before
-/// the batch is fixed, and a run can be replayed.
+/// The random coefficients of the batch equation come from a hash of the whole batch, so nobody knows them before the
+/// batch is fixed, and a run can be replayed.
 #[must_use]
 pub fn verify_batch(signed: &[(NodeKey, &[u8], Signature)]) -> Vec<bool> {
     let mut whole = batch::Verifier::new();

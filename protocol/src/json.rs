@@ -1,8 +1,8 @@
-//! A first, strict look at JSON a client sent.
+//! Strict validation of client JSON before it is parsed.
 //!
-//! Two readers that disagree about one body are a class of flaw of their own (CVE-2021-41190): a duplicate key is read
-//! differently by different parsers, and a deep or wide document costs the reader, not the sender. So a document is
-//! walked once, before anything interprets it, with duplicate keys refused and depth and number of values bounded.
+//! Parsers that disagree about one body are a class of vulnerability (CVE-2021-41190): they treat duplicate keys
+//! differently. A deep or wide document also costs the reader more than the sender. So a document is walked once before
+//! anything interprets it, rejecting duplicate keys and limiting the depth and the number of values.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -18,16 +18,16 @@ pub struct JsonLimits {
     pub values: usize,
 }
 
-/// Members whose names a document's readers act on.
+/// The member names that a document's readers act on.
 ///
-/// Readers written in Go, which most clients are, take `Layers` for `layers` and let the later of the two win. So a
-/// name that equals a known one in all but case would be one document to us and another to them.
+/// Most clients are written in Go, which reads `Layers` as `layers` and lets the later one win. A name that differs
+/// from a known one only in case would make them read a different document than we do.
 #[derive(Clone, Copy, Debug)]
 pub struct JsonMemberNames {
     /// The names, as they must be spelt.
     pub known: &'static [&'static str],
-    /// Those among them whose values have members of these names in turn. Other values hold keys of their own (the
-    /// annotations `A` and `a` are two), and are not looked at.
+    /// The known names whose values are checked for these names in turn. Other values have free keys (the annotations
+    /// `A` and `a` are distinct) and are not checked.
     pub inside: &'static [&'static str],
 }
 
@@ -43,7 +43,7 @@ impl JsonMemberNames {
     }
 }
 
-/// The characters without their case. Two letters outside ASCII fold to letters within.
+/// Folds case. Two non-ASCII letters fold to ASCII letters.
 fn folded(text: &str) -> impl Iterator<Item = char> {
     text.chars().map(|c| match c {
         'ſ' => 's',
@@ -52,7 +52,7 @@ fn folded(text: &str) -> impl Iterator<Item = char> {
     })
 }
 
-/// Why a document was refused before anyone read its meaning.
+/// The reason a document was rejected before it was interpreted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct JsonError(String);
@@ -65,7 +65,7 @@ pub fn check(bytes: &[u8], limits: JsonLimits) -> Result<(), JsonError> {
     check_names(bytes, limits, JsonMemberNames::NONE)
 }
 
-/// As [`check`], and that the members of `names` are spelt as they stand there.
+/// Like [`check`], but also requires the exact spelling of the members in `names`.
 ///
 /// # Errors
 /// As [`check`].

@@ -1,9 +1,9 @@
 //! Portolan's types and decision logic, without I/O.
 //!
-//! This crate holds the words of the OCI distribution specification as types whose invalid values cannot exist, and
-//! the pure machines of the mesh. It performs no I/O, reads no clock and draws no randomness: time, entropy, the disk
-//! and the network are inputs, described as traits in [`seam`] and implemented elsewhere. A test on this crate's
-//! dependency tree and the lints in `protocol/.clippy.toml` keep it so.
+//! This crate holds the terms of the OCI distribution specification as validated types, and the pure state machines of
+//! the mesh. It performs no I/O, reads no clock and draws no randomness: time, entropy, the disk and the network are
+//! inputs, described as traits in [`seam`] and implemented elsewhere. A test on this crate's dependency tree and the
+//! lints in `protocol/.clippy.toml` enforce this.
 
 pub mod allowance;
 pub mod broadcast;

@@ -1,11 +1,11 @@
-//! Manifests: what a body claims to be, checked once.
+//! Parsing and validation of manifests.
 //!
-//! A [`Manifest`] exists only when the body is one of the four kinds a registry stores (OCI image manifest and index,
-//! Docker schema 2 manifest and list), says so itself, and can't be read as another (CVE-2021-41190). The exact bytes
-//! stay with the caller: nothing here is ever written back.
+//! A [`Manifest`] exists only if the body is one of the four kinds a registry stores (OCI image manifest and index,
+//! Docker schema 2 manifest and list), declares that kind, and cannot be read as another (CVE-2021-41190). The caller
+//! keeps the exact bytes: nothing here is ever serialized again.
 //!
-//! The content is read by the types of `oci-spec`. This file decides which of them applies, and narrows their digests
-//! and media types to ours.
+//! The types of `oci-spec` parse the content. This file selects the type, and narrows its digests and media types to
+//! ours.
 
 mod lenient;
 
@@ -28,7 +28,7 @@ pub const MAX_DESCRIPTORS: usize = 20_000;
 
 const JSON_LIMITS: json::JsonLimits = json::JsonLimits { depth: 32, values: 400_000 };
 
-/// What readers look for in a manifest and in its descriptors.
+/// The member names that clients read in a manifest and its descriptors.
 const NAMES: json::JsonMemberNames = json::JsonMemberNames {
     known: &[
         "schemaVersion",
@@ -50,7 +50,7 @@ const NAMES: json::JsonMemberNames = json::JsonMemberNames {
     inside: &["config", "layers", "manifests", "subject"],
 };
 
-/// Which of the stored kinds a manifest is.
+/// The kind of a stored manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ManifestKind {
     /// OCI image manifest.
@@ -92,7 +92,7 @@ impl ManifestKind {
     }
 }
 
-/// Why a body is no manifest this registry stores.
+/// The reason a body was rejected as a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestParseError {
     /// Larger than [`MAX_BYTES`].
@@ -110,24 +110,24 @@ pub enum ManifestParseError {
     /// Docker schema 1.
     #[error("Docker image manifest schema 1 is not supported: push with a client newer than Docker 1.10")]
     Schema1,
-    /// The type is none a registry stores.
+    /// A media type that a registry does not store.
     #[error("{0} is not a manifest type this registry stores: use an OCI image manifest or index, or Docker schema 2")]
     UnknownType(MediaType),
     /// `Content-Type` and the body's `mediaType` differ, or there is neither.
     #[error("Content-Type says {header} and the body says {body}: they must agree")]
     TypeMismatch {
-        /// What the header said.
+        /// The media type in the header.
         header: MediaType,
-        /// What the body said.
+        /// The media type in the body.
         body: MediaType,
     },
-    /// Neither the header nor the body says what this is.
+    /// Neither the header nor the body declares a media type.
     #[error("neither Content-Type nor mediaType says what this manifest is")]
     NoType,
     /// Has the members of an image manifest and of an index.
     #[error("the body can be read as an image manifest and as an index: remove one of the two")]
     Ambiguous,
-    /// More descriptors than are worth reading.
+    /// Too many descriptors.
     #[error("a manifest names at most {MAX_DESCRIPTORS} other pieces of content, this one names {found}")]
     TooManyDescriptors {
         /// The number found.
@@ -139,7 +139,7 @@ fn shape(error: impl ToString) -> ManifestParseError {
     ManifestParseError::Shape(error.to_string())
 }
 
-/// What a body says it is, and which members it has; in the order of `lenient::MANIFEST`.
+/// The declared type of a body and the members it has, in the order of `lenient::MANIFEST`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Outline {
@@ -159,7 +159,7 @@ struct Outline {
     signatures: Option<IgnoredAny>,
 }
 
-/// What stands under `manifests`. Writers in Go say `null` for a list without entries, and readers in Go take it for one.
+/// The value of `manifests`. Go writes `null` for an empty list, and reads it as one.
 #[derive(Default)]
 enum Children {
     #[default]
@@ -174,7 +174,7 @@ impl<'de> Deserialize<'de> for Children {
     }
 }
 
-/// What a registry needs to know of a manifest.
+/// The parts of a manifest that a registry needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
     kind: ManifestKind,
@@ -187,10 +187,10 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// Reads `body`, sent with `content_type`.
+    /// Parses `body`, sent with `content_type`.
     ///
     /// # Errors
-    /// [`ManifestParseError`]: each variant says what is wrong with the body in words for its sender.
+    /// [`ManifestParseError`], whose message is meant for the client.
     pub fn parse(body: &[u8], content_type: Option<&MediaType>) -> Result<Self, ManifestParseError> {
         if body.len() > MAX_BYTES {
             return Err(ManifestParseError::TooLarge { found: body.len() });
@@ -245,7 +245,7 @@ impl Manifest {
         {
             return Err(ManifestParseError::Schema1);
         }
-        // `application/json` is what clients send that do not know better; the body then decides.
+        // Some clients send a generic type such as `application/json`. The body then decides.
         let header = content_type.filter(|m| !matches!(m.as_str(), "application/json" | "application/octet-stream"));
         let named = match (header, &outline.media_type) {
             (Some(header), Some(body)) if header != body => {
@@ -266,8 +266,8 @@ impl Manifest {
         if is_of_image && matches!(outline.manifests, Children::Listed(_)) {
             return Err(ManifestParseError::Ambiguous);
         }
-        // A config is what tells the two apart: only an image has one, and no index does. So lists that are not there, or are
-        // null, can be empty ones without a second reading.
+        // The config distinguishes the two: only an image has one. So an absent or null list can count as empty without
+        // ambiguity.
         if kind.is_index() {
             if is_of_image || matches!(outline.manifests, Children::Absent) {
                 return Err(ManifestParseError::Shape(
@@ -283,13 +283,13 @@ impl Manifest {
         Ok(())
     }
 
-    /// Which of the stored kinds it is.
+    /// The kind of the manifest.
     #[must_use]
     pub const fn kind(&self) -> ManifestKind {
         self.kind
     }
 
-    /// The manifest this one speaks about.
+    /// The manifest that this one refers to.
     #[must_use]
     pub const fn subject(&self) -> Option<&Descriptor> {
         self.subject.as_ref()
@@ -301,7 +301,7 @@ impl Manifest {
         &self.annotations
     }
 
-    /// Config and layers: the blobs of an image manifest, and whatever an index names that is no manifest.
+    /// The config and layers of an image manifest, and the entries of an index that are not manifests.
     pub fn blobs(&self) -> impl Iterator<Item = &Descriptor> {
         self.config.iter().chain(&self.layers)
     }
@@ -422,7 +422,7 @@ mod tests {
         }
         let config = image("").replace(r#""size":0"#, &format!(r#""size":0,"Digest":"{DIGEST}""#));
         assert!(matches!(Manifest::parse(config.as_bytes(), Some(&oci_image)), Err(ManifestParseError::Json(_))));
-        // Annotations have names of their own.
+        // Annotation keys are not checked for case.
         let annotated = image(r#","annotations":{"Digest":"a","digest":"b"},"x-own":{"Size":1}"#);
         assert!(Manifest::parse(annotated.as_bytes(), Some(&oci_image)).is_ok());
     }

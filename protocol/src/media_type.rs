@@ -1,4 +1,4 @@
-//! Media types: text by which content says what it is.
+//! Media types of manifests and blobs.
 
 use std::fmt;
 use std::str::FromStr;
@@ -23,7 +23,7 @@ pub const DOCKER_SCHEMA1_SIGNED: &str = "application/vnd.docker.distribution.man
 /// The empty JSON descriptor (image-spec, "Guidance for an Empty Descriptor").
 pub const OCI_EMPTY: &str = "application/vnd.oci.empty.v1+json";
 
-/// Why a string is no media type.
+/// The error for a string that is not a media type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a media type must be type/subtype in at most 255 printable ASCII characters (RFC 6838 4.2)")]
 pub struct MediaTypeError;
@@ -39,15 +39,15 @@ impl MediaType {
         &self.0
     }
 
-    /// Reads the value of a `Content-Type` header, whose parameters are dropped.
+    /// Parses the value of a `Content-Type` header and drops its parameters.
     ///
     /// # Errors
-    /// [`MediaTypeError`] when what stands before the first `;` is no media type.
+    /// [`MediaTypeError`] if the text before the first `;` is not a media type.
     pub fn from_header(value: &str) -> Result<Self, MediaTypeError> {
         value.split(';').next().unwrap_or_default().trim().parse()
     }
 
-    /// A media type this program names itself.
+    /// Builds a media type from a constant, without validation.
     pub(crate) fn known(text: &'static str) -> Self {
         Self(text.into())
     }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// The project that exists from the start and holds names of one component.
 pub const LIBRARY: &str = "library";
 
-/// Why a string is no repository or project name.
+/// The reason a repository or project name is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// Nothing at all, or nothing between two slashes.
@@ -128,7 +128,7 @@ impl RepositoryName {
         &self.text[..self.project]
     }
 
-    /// What follows the project.
+    /// The path after the project.
     #[must_use]
     pub fn path(&self) -> &str {
         &self.text[self.project + 1..]

@@ -11,11 +11,11 @@ pub const TAG_ALPHABET: &str = "-.0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ_abcdefghi
 /// The most patterns that one may expand to.
 const MAX_EXPANDED: usize = 128;
 
-/// Expands [`Doublestar`] patterns into patterns for [`matches()`], in their order and without repeats. The result expands
-/// to itself. Empty texts are left out; a text with nothing to expand is not checked.
+/// Expands [`Doublestar`] patterns into patterns for [`matches()`], in order and without duplicates. The result expands
+/// to itself. Empty strings are dropped, and a string with nothing to expand is not validated.
 ///
 /// # Errors
-/// What is wrong with a pattern, for the user.
+/// A message for the user about the invalid pattern.
 pub fn expand(patterns: &[String], alphabet: &str) -> Result<Vec<String>, String> {
     let mut all = Vec::new();
     for pattern in patterns.iter().map(|pattern| pattern.trim()).filter(|pattern| !pattern.is_empty()) {
@@ -43,8 +43,8 @@ fn expand_one(pattern: &str, alphabet: &str) -> Result<Vec<String>, String> {
     if texts.is_empty() { Err("no name matches it".into()) } else { Ok(texts) }
 }
 
-/// Whether a repository's path below its project meets a pattern: `*` stands for any part of one component, `**` for any
-/// number of them. Takes the path's length times that of the pattern from its first star to its last.
+/// Whether a repository's path below its project matches a pattern. `*` matches any part of one component, `**` any
+/// number of components. The cost is the path's length times the pattern's length from its first star to its last.
 #[must_use]
 pub fn matches(pattern: &str, path: &str) -> bool {
     let (Some(first), Some(last)) = (pattern.find('*'), pattern.rfind('*')) else { return pattern == path };
@@ -60,7 +60,7 @@ pub fn wildcard_length(pattern: &str) -> usize {
 
 fn matches_stars(pattern: &str, path: &str) -> bool {
     let (pattern, path) = (pattern.as_bytes(), path.as_bytes());
-    // Which prefixes of the path the pattern so far can stand for.
+    // The prefixes of the path that the pattern matches so far.
     let mut ends = vec![false; path.len() + 1];
     ends[0] = true;
     let mut at = 0;

@@ -1,4 +1,4 @@
-//! What a gate objects to in an image: a function of the gate's rules, the facts and the time.
+//! Evaluation of a gate against an image, as a function of the gate's rules, the facts and the time.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use crate::{Digest, Timestamp};
 /// The most gaps of a verdict that a gate looks at. Scanners write a total one first.
 const MAX_GAPS: usize = 8;
 
-/// What is known of the vulnerabilities of an image.
+/// The available vulnerability data for an image.
 #[derive(Clone, Copy, Debug)]
 pub enum ScanKnowledge<'a> {
     /// No scanner reads content of its kind.
     NotScannable,
-    /// No verdict counts.
+    /// No verdict applies.
     Unknown,
-    /// No verdict counts, and for this reason none is to be expected.
+    /// No verdict applies, and none is expected, for the given reason.
     Unscannable(&'static str),
     /// A verdict, and the time of the newest database for which it holds.
     Known(&'a ScanVerdict, Timestamp),
@@ -29,7 +29,7 @@ pub struct ImageFacts<'a> {
     pub signed: bool,
     /// Its vulnerabilities.
     pub scan: ScanKnowledge<'a>,
-    /// The exceptions that apply to its repository and to this gate, ended ones included.
+    /// The exceptions for its repository and this gate, expired ones included.
     pub exceptions: &'a [&'a GateException],
     /// Whether an allowlist or a trusted VEX statement dismisses a finding.
     pub is_dismissed: &'a dyn Fn(&Finding) -> bool,
@@ -40,7 +40,7 @@ pub struct ImageFacts<'a> {
 pub struct CountedFindings {
     /// One of them. It has no id if the verdict omits it.
     pub example: Finding,
-    /// How many there are.
+    /// The number of findings.
     pub count: u32,
 }
 
@@ -61,7 +61,7 @@ pub enum GateObjection {
     Outdated(Timestamp),
     /// It has findings; the example is the most severe.
     Vulnerable(CountedFindings),
-    /// It has findings in their grace; the example is the first to count, from this time on.
+    /// It has findings in their grace period. The example is the first to count, from the given time.
     InGrace(CountedFindings, Timestamp),
 }
 
@@ -86,7 +86,8 @@ impl ImageFacts<'_> {
         })
     }
 
-    /// A test of whether a finding is excepted. Both can number thousands, so the exceptions are indexed first.
+    /// Returns a predicate for excepted findings. Findings and exceptions can both number thousands, so the exceptions
+    /// are indexed first.
     fn excepted_findings(&self, now: Timestamp) -> impl Fn(&Finding) -> bool {
         let keyed = |exception: &GateException| (exception.cve.to_ascii_lowercase(), exception.package.clone());
         let excepted: std::collections::BTreeSet<_> =
@@ -150,7 +151,7 @@ fn objections_to_findings(
     let ends = |finding: &Finding| finding.first_seen.plus(Duration::from_secs(gate.grace));
     let (mut due, mut coming) = ((None::<&Finding>, 0_u32), (None::<&Finding>, 0_u32));
     for (finding, count) in listed.map(|finding| (finding, 1)).chain(omitted.iter().map(|(one, count)| (one, *count))) {
-        // Without a grace the date does not matter, so a scanner's clock that is ahead opens nothing.
+        // Without a grace period the date is ignored, so a scanner clock that is ahead cannot open the gate.
         if gate.grace == 0 || ends(finding) <= now {
             due = (due.0.or(Some(finding)), due.1.saturating_add(count));
         } else {

@@ -1,4 +1,4 @@
-//! A reference: the tag or digest by which a manifest is asked for.
+//! References: the tag or digest by which a manifest is requested.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::digest::{Digest, DigestError};
 use crate::name::text_type;
 
-/// Why a string is no tag or reference.
+/// The reason a tag or reference is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReferenceError {
     /// Not `[a-zA-Z0-9_][a-zA-Z0-9._-]{0,127}` (distribution-spec, "Pulling manifests").
@@ -53,12 +53,12 @@ impl FromStr for Tag {
 
 text_type!(Tag);
 
-/// What stands after `manifests/` in a request.
+/// The path segment after `manifests/` in a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reference {
-    /// A name that may move.
+    /// A mutable name.
     Tag(Tag),
-    /// A name that can't.
+    /// An immutable content address.
     Digest(Digest),
 }
 

@@ -1,4 +1,5 @@
-//! Which images of a repository stay, and why: a function of the rules, the images, their pulls and the time.
+//! Evaluation of retention: the images of a repository that are kept and the reasons, as a function of the rules, the
+//! images, their pulls and the time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +28,7 @@ const IMAGE_CONFIGS: [&str; 2] =
 /// The last pull of each image at any site.
 pub type LastPulls = BTreeMap<Digest, Timestamp>;
 
-/// Why an image stays.
+/// The reason an image is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeptBecause<'a> {
     /// This rule keeps it.
@@ -52,7 +53,7 @@ pub struct RetentionRules {
 }
 
 impl RetentionRules {
-    /// Of several rules that keep an image, the first is named.
+    /// Parses the rules. If several keep an image, the first is reported.
     #[must_use]
     pub fn new(rules: impl IntoIterator<Item = RetentionRule>) -> Self {
         let mut parsed = Self::default();
@@ -105,7 +106,8 @@ impl RetentionRules {
         self.rules.iter().map(of).fold(IN_USE, Duration::max)
     }
 
-    /// For each image of a covered repository, why it stays in a run that began at `now`; `None`: nothing here keeps it.
+    /// Returns, for each image of a covered repository, the reason it is kept in a run that began at `now`. `None` if
+    /// nothing here keeps it.
     #[must_use]
     pub fn judge(
         &self,

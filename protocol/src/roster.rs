@@ -1,7 +1,8 @@
-//! The roster: who may exist, and what each may see, as the machines of the overlay read it.
+//! The roster: the admitted sites and the scopes each may see, as the overlay's state machines read them.
 //!
-//! Grants are visible to every site, so every site knows the whole roster; who is up is another matter and stays local.
-//! The owner of trust answers these questions; the machines hold no copy, so that a revocation counts at once.
+//! Grants are visible to every site, so every site knows the whole roster. Liveness is separate and stays local. The
+//! owner of the trust state answers these queries. The machines keep no copy, so that a revocation takes effect at
+//! once.
 
 use std::sync::Arc;
 
@@ -9,7 +10,8 @@ use crate::allowance::RecordAllowance;
 use crate::identity::NodeKey;
 use crate::record::{RecordId, ScopeId, StoredRecord};
 
-/// Where a site stands, by the labels and rights of its grant: an authority signed them, so a site can't choose its place.
+/// A site's placement, from the labels and rights of its grant. An authority signed them, so a site cannot choose its
+/// own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SitePlacement {
     /// Its region; sites without the label share the region with no name.
@@ -30,30 +32,30 @@ pub struct Audience {
     pub members: Arc<[NodeKey]>,
 }
 
-/// What is known of the sites of the mesh.
+/// Read access to the sites of the mesh.
 pub trait Roster {
     /// This site.
     fn me(&self) -> NodeKey;
 
-    /// Where a site stands; `None` for one that would be refused: no grant, lapsed, revoked.
+    /// Returns a site's placement. `None` if it is not admitted: it has no grant, or the grant expired or was revoked.
     fn place(&self, site: &NodeKey) -> Option<SitePlacement>;
 
-    /// How many sites would be let in, this one among them.
+    /// The number of admitted sites, including this one.
     fn count(&self) -> usize;
 
-    /// One of them by number, in an order that is fixed between two changes of trust.
+    /// Returns an admitted site by index. The order is stable until trust changes.
     fn nth(&self, number: usize) -> Option<NodeKey>;
 
     /// The narrow audiences of the scopes this site holds, each once.
     fn audiences(&self) -> &[Audience];
 
-    /// Which audience a scope has, as a number that is the same for scopes with the same members; 0: every site. It is
-    /// used on this site only. A roster that does not tell audiences apart makes narrow scopes slower, and nothing worse.
+    /// Returns the id of a scope's audience, equal for scopes with the same members. 0 is every site. The id is local
+    /// to this site. A roster that does not distinguish audiences only makes narrow scopes slower.
     fn audience_of(&self, _scope: &ScopeId) -> u64 {
         0
     }
 
-    /// Whether a site may hold a scope: without it neither a record, nor a hash, nor a name of it is said to that site.
+    /// Whether a site may hold a scope. If not, it is sent no record, hash or name of that scope.
     fn may_hold(&self, site: &NodeKey, scope: &ScopeId) -> bool;
 
     /// The limits on the records of an author; `None`: it has none.
@@ -61,18 +63,18 @@ pub trait Roster {
         None
     }
 
-    /// Whether a verdict on its author lets this record stand. Such a record is accepted beyond any limit.
+    /// Whether a revocation of its author endorses this record. Such a record is accepted beyond any limit.
     fn is_endorsed(&self, _author: &NodeKey, _scope: &ScopeId, _id: &RecordId) -> bool {
         false
     }
 
-    /// The name of a site that would be let in.
+    /// The name of an admitted site.
     fn site_name(&self, _site: &NodeKey) -> Option<&str> {
         None
     }
 
-    /// Whether this site takes a record that it is given; `None`: that can't be said before the record is here by which the
-    /// scope has its name.
+    /// Whether this site accepts a received record. `None` if that depends on the record that names the scope, which
+    /// has not arrived.
     fn takes(&self, held: &StoredRecord) -> Option<bool> {
         Some(self.may_hold(&self.me(), &held.record.scope()))
     }

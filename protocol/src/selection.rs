@@ -1,4 +1,4 @@
-//! The repositories and tags that a retention rule or an immutability rule is about, parsed.
+//! Parsed selectors for the repositories and tags of retention and immutability rules.
 
 use std::collections::BTreeSet;
 
@@ -49,7 +49,7 @@ impl TagSelector {
     /// Parses a selection.
     ///
     /// # Errors
-    /// What is wrong with it, for the user.
+    /// A message for the user that describes the problem.
     pub fn parse(selection: &TagSelection) -> Result<Self, String> {
         let TagSelection { repositories, except_repositories, tags, except_tags, versions } = selection;
         let wrong = || crate::placement::PolicySyntaxError::Versions(versions.clone()).to_string();
@@ -60,13 +60,13 @@ impl TagSelector {
         })
     }
 
-    /// How many patterns it has, with those that braces give.
+    /// The number of patterns after brace expansion.
     #[must_use]
     pub fn patterns(&self) -> usize {
         self.all().map(Doublestar::choices).sum()
     }
 
-    /// The characters of those patterns.
+    /// The total length of the expanded patterns.
     #[must_use]
     pub fn expanded_length(&self) -> usize {
         self.all().map(Doublestar::expanded_length).sum()

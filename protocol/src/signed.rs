@@ -1,21 +1,21 @@
-//! What a site says under its signature, as it travels in messages. Holds no state.
+//! Signed statements of a site, as they travel in messages.
 
 use serde::{Deserialize, Serialize};
 
 use crate::canonical;
 use crate::identity::{self, NodeKey, NodeSecret, Signature};
 
-/// A statement and the signature over it. Until [`SignedStatement::is_by`] has said yes it is anyone's.
+/// A statement and its signature. It is unauthenticated until [`SignedStatement::is_by`] returns `true`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedStatement<T> {
-    /// What is said.
+    /// The statement.
     pub said: T,
     // In halves: serde knows arrays up to 32.
     signature: [[u8; 32]; 2],
 }
 
 impl<T: Serialize> SignedStatement<T> {
-    /// Signs. The context says what kind of statement it is, so that none passes for another.
+    /// Signs a statement. The context identifies its kind, so that no kind can pass for another.
     #[must_use]
     pub fn new(said: T, context: &'static str, secret: &NodeSecret) -> Self {
         let Signature(bytes) = secret.sign(&digest(&said, context));
@@ -26,7 +26,7 @@ impl<T: Serialize> SignedStatement<T> {
         Self { said, signature }
     }
 
-    /// Whether this site said it, in this context.
+    /// Whether `site` signed the statement in this context.
     #[must_use]
     pub fn is_by(&self, site: &NodeKey, context: &'static str) -> bool {
         let mut bytes = [0; 64];

@@ -1,9 +1,9 @@
-//! Slices: any whole groups of a blob, with what proves each of them against the content root.
+//! Slices: runs of whole groups of a blob, with the proof of each against the content root.
 //!
-//! A slice is what [`bao`](https://github.com/n0-computer/bao-tree) calls an encoding of a range at block size 2^6 chunks:
-//! of the tree's nodes that lead to a group of the range, in pre-order, and of each group its bytes. [`SliceSteps`]
-//! says what comes when, for who sends; it looks at no byte. [`SliceVerifier`] takes it in for who receives, a group at
-//! a time, and lets none through that the root does not vouch for. Both are pure and bounded by the depth of the tree.
+//! A slice is the [`bao`](https://github.com/n0-computer/bao-tree) encoding of a range at a block size of 2^6 chunks:
+//! the tree nodes that lead to the range's groups, in pre-order, and the bytes of each group. [`SliceSteps`] gives the
+//! sender that order without reading any data. [`SliceVerifier`] checks it at the receiver, one group at a time, and
+//! passes only groups that verify against the root. Both are pure and bounded by the depth of the tree.
 
 use std::ops::Range;
 
@@ -12,12 +12,12 @@ use blake3::hazmat::{self, HasherExt, Mode};
 use crate::ContentRoot;
 use crate::tree::{GROUP, NODE, root_of};
 
-/// Groups of a blob that lie side by side.
+/// A run of adjacent groups of a blob.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Span {
     start: u64,
     groups: u64,
-    /// Inner nodes that stand before its own in the outboard.
+    /// The number of inner nodes before this subtree's in the outboard.
     nodes_before: u64,
 }
 
@@ -30,7 +30,7 @@ impl Span {
         self.start < range.end && range.start < self.start + self.groups
     }
 
-    /// The two below it: the left has the greatest power of two that leaves the right something.
+    /// Splits into two subtrees. The left gets the largest power of two that leaves the right non-empty.
     fn halves(&self) -> (Self, Self) {
         let left = self.groups.next_power_of_two() / 2;
         let before = self.nodes_before;
@@ -40,7 +40,7 @@ impl Span {
         )
     }
 
-    /// Where its own node stands in the outboard, in bytes.
+    /// The byte offset of its own node in the outboard.
     const fn node(&self) -> u64 {
         (self.nodes_before + self.groups - 2) * NODE as u64
     }
@@ -56,16 +56,16 @@ fn group_len(size: u64, group: u64) -> usize {
     usize::try_from(size - group * GROUP as u64).map_or(GROUP, |left| left.min(GROUP))
 }
 
-/// What comes next in a slice.
+/// The next part of a slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SliceStep {
-    /// The node at this place of the outboard, [`NODE`] bytes.
+    /// The node at this offset of the outboard, [`NODE`] bytes.
     Node(u64),
-    /// The group at this place of the blob.
+    /// The group at this offset of the blob.
     Group(u64, usize),
 }
 
-/// What makes up the slice of a range, in order.
+/// An iterator over the parts of a slice, in order.
 #[derive(Clone, Debug)]
 pub struct SliceSteps {
     size: u64,
@@ -98,21 +98,22 @@ impl Iterator for SliceSteps {
     }
 }
 
-/// Why a piece of a slice is not taken. Always the fault of who sent it, or of who claimed the root.
+/// The reason a piece of a slice was rejected. The fault is always the sender's, or that of the site that claimed the
+/// root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadPiece {
-    /// Not as many bytes as come next.
+    /// The piece has the wrong length.
     #[error("received a piece of {found} bytes, expected {expected}")]
     Length {
-        /// Bytes that were due.
+        /// The expected length in bytes.
         expected: usize,
-        /// Bytes that came.
+        /// The received length in bytes.
         found: usize,
     },
-    /// The root does not vouch for these bytes.
+    /// The bytes do not verify against the root.
     #[error("the bytes at {0} do not match the content root")]
     Bytes(u64),
-    /// Nothing more is due.
+    /// The slice is already complete.
     #[error("a piece after the last one")]
     Surplus,
 }
@@ -124,24 +125,24 @@ pub struct TreeNode {
     pub at: u64,
     /// The chaining values of its children.
     pub value: [u8; NODE],
-    /// The first group behind those that it covers.
+    /// The first group after those that it covers.
     end: u64,
 }
 
-/// A slice on its way in.
+/// A verifier for an incoming slice.
 #[derive(Clone, Debug)]
 pub struct SliceVerifier {
     size: u64,
     range: Range<u64>,
-    /// What is to come, the next on top, with the value that proves it; `None`: it is the root's.
+    /// The expected spans, the next on top, each with the value that proves it. `None` stands for the root.
     stack: Vec<(Span, Option<[u8; 32]>)>,
     root: ContentRoot,
     path: Vec<TreeNode>,
 }
 
 impl SliceVerifier {
-    /// The slice of these bytes, widened to whole groups and cut at the end of a blob of `size` bytes under `root`;
-    /// `None` when there can be no such blob: no bytes have another root than this.
+    /// Creates a verifier for `bytes`, widened to whole groups and cut at the end of a blob of `size` bytes under
+    /// `root`. Returns `None` if `size` is 0 and `root` is not that of the empty blob.
     #[must_use]
     pub fn new(root: ContentRoot, size: u64, bytes: &Range<u64>) -> Option<Self> {
         if size == 0 && root != root_of(b"") {
@@ -159,7 +160,8 @@ impl SliceVerifier {
         &self.path
     }
 
-    /// Bytes of the next piece: of the nodes that lead to the next group, and of the group; `None` at the end.
+    /// Returns the byte lengths of the next piece: of the nodes that lead to the next group, and of the group. `None`
+    /// at the end.
     #[must_use]
     pub fn due(&self) -> Option<(usize, usize)> {
         let (mut span, _) = self.stack.last()?.clone();
@@ -172,8 +174,8 @@ impl SliceVerifier {
         Some((nodes, group_len(self.size, span.start)))
     }
 
-    /// Takes the next piece, nodes first; says where in the blob its group lies, and where in the piece it begins. After
-    /// an error nothing more is to be taken.
+    /// Verifies the next piece, nodes first. Returns its group's offset in the blob and in the piece. Do not call it
+    /// again after an error.
     pub fn take(&mut self, piece: &[u8]) -> Result<(u64, usize), BadPiece> {
         let (nodes, group) = self.due().ok_or(BadPiece::Surplus)?;
         if piece.len() != nodes + group {

@@ -1,4 +1,4 @@
-//! Points in time as values: what a clock says is an input.
+//! Timestamps as plain values. Clock readings are always inputs.
 
 use std::fmt;
 use std::time::Duration;
@@ -16,7 +16,7 @@ impl Timestamp {
         self.0 / 1000
     }
 
-    /// This moment and `after` more; never overflows.
+    /// Adds a duration, saturating.
     #[must_use]
     pub fn plus(self, after: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(after.as_millis()).unwrap_or(u64::MAX)))

@@ -1,10 +1,10 @@
-//! The content root: the BLAKE3 hash of a blob, and the tree over it that lets a piece be verified alone.
+//! The content root: the BLAKE3 hash of a blob, and the hash tree that lets a piece be verified alone.
 //!
-//! The tree is cut at groups of 64 KiB ([`GROUP`]): 0.1 % of the blob's size, verifiable as soon as one group is here.
-//! [`TreeHasher`] builds it in one pass over bytes of unknown length, with memory that grows by one hash for each
-//! doubling, and emits parent nodes in post-order, so the file beside the blob is written front to back while the blob
-//! arrives. Layout: for each inner node its left and right chaining value (2 × 32 bytes), children before parents:
-//! the post-order outboard of the `bao-tree` crate at block size 2^6 chunks, which a test compares.
+//! The leaves are groups of 64 KiB ([`GROUP`]). The tree takes 0.1 % of the blob's size, and each group can be verified
+//! as soon as it arrives. [`TreeHasher`] builds the tree in one pass over input of unknown length, with one more hash
+//! in memory for each doubling. It emits parent nodes in post-order, so the outboard file is written sequentially while
+//! the blob arrives. Each inner node is its left and right chaining value (2 × 32 bytes). This is the post-order
+//! outboard of the `bao-tree` crate at a block size of 2^6 chunks, which a test checks.
 
 use std::fmt;
 
@@ -46,17 +46,17 @@ pub const fn outboard_len(size: u64) -> u64 {
     if groups < 2 { 0 } else { (groups - 1) * NODE as u64 }
 }
 
-/// What is needed to go on with a tree after a restart, at a boundary between groups.
+/// The state needed to resume a tree after a restart, at a group boundary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TreeState {
-    /// Whole groups taken in.
+    /// The number of whole groups hashed.
     pub groups: u64,
     /// Roots of the complete subtrees over them, largest first, not yet merged.
     pub stack: Vec<[u8; 32]>,
 }
 
 impl TreeState {
-    /// Bytes of the blob this state stands for.
+    /// The number of blob bytes that this state covers.
     #[must_use]
     pub const fn offset(&self) -> u64 {
         self.groups * GROUP as u64
@@ -85,25 +85,25 @@ impl Default for TreeHasher {
 }
 
 impl TreeHasher {
-    /// A tree over nothing yet.
+    /// Creates an empty hasher.
     #[must_use]
     pub fn new() -> Self {
         Self::restore(TreeState { groups: 0, stack: Vec::new() })
     }
 
-    /// Goes on from `state`; the next byte taken in must be the one at [`TreeState::offset`].
+    /// Resumes from `state`. The next input byte must be the one at [`TreeState::offset`].
     #[must_use]
     pub fn restore(state: TreeState) -> Self {
         Self { state, group: Vec::new() }
     }
 
-    /// The state at the last boundary between groups. Bytes after it must be taken in again.
+    /// Returns the state at the last group boundary. Bytes after it must be hashed again.
     #[must_use]
     pub fn save(&self) -> TreeState {
         self.state.clone()
     }
 
-    /// Takes in the next bytes; appends finished nodes to `outboard`.
+    /// Hashes the next bytes and appends finished nodes to `outboard`.
     pub fn update(&mut self, mut bytes: &[u8], outboard: &mut Vec<u8>) {
         while !bytes.is_empty() {
             if self.group.is_empty() && bytes.len() > GROUP {

@@ -1,8 +1,8 @@
 //! Virtual time.
 //!
-//! One [`SimClock`] is one node's view of a time line that all views share: monotonic time only moves when somebody
-//! calls [`SimClock::advance`], wall time is monotonic time plus the epoch plus the view's own skew. The world owns the
-//! time line, a node owns its view. A node that crashes loses nothing of it: real time does not stop either.
+//! Each [`SimClock`] is one node's view of a shared time line. Monotonic time moves only through [`SimClock::advance`].
+//! Wall time is monotonic time plus the epoch plus the view's own skew. The world owns the time line, and a node owns
+//! its view. The clock keeps running through a node's crash, as real time does.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,7 +30,7 @@ pub struct SimClock {
 struct TimeLine {
     now: Duration,
     next_sleeper: u64,
-    /// By deadline, then by the order in which they fell asleep: the order of waking is part of what a seed decides.
+    /// Ordered by deadline, then by the order of the sleep calls, so that the seed determines the wake order.
     sleepers: BTreeMap<(Duration, u64), Option<Waker>>,
 }
 
@@ -82,13 +82,13 @@ impl SimClock {
         due.into_iter().for_each(Waker::wake);
     }
 
-    /// Moves time to the next deadline somebody sleeps for; false when nobody does.
+    /// Advances to the next sleeper's deadline. Returns `false` if there is no sleeper.
     pub fn advance_to_next(&self) -> bool {
         let next = self.next_deadline();
         next.map(|moment| self.advance_to(moment)).is_some()
     }
 
-    /// When the next sleeper wants to wake.
+    /// The earliest deadline of a sleeper.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Duration> {
         self.line().sleepers.first_key_value().map(|(&(deadline, _), _)| deadline)
@@ -162,7 +162,7 @@ mod tests {
 
     use super::*;
 
-    /// Notes its turn when it is woken.
+    /// A waker that records the order of wake-ups.
     struct Turn {
         turns: Arc<AtomicUsize>,
         mine: AtomicUsize,

@@ -1,7 +1,7 @@
-//! What happened, in order: the only thing the invariants see and the thing two runs are compared by.
+//! The ordered log of events. It is all that the invariants see, and runs are compared by it.
 //!
-//! Each entry is one line of JSON; the hash covers all lines, so two runs of one seed are the same if and only if their
-//! hashes are. The world owns the log; it is printed on failure and gone with the process.
+//! Each entry is one line of JSON. The hash covers all lines, so two runs of one seed are the same if and only if their
+//! hashes are. The world owns the log, which is printed on failure and not persisted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,228 +10,228 @@ use serde::Serialize;
 
 use crate::network::{CopyId, Link, Loss, NodeId};
 
-/// One thing that happened.
+/// An event of a simulation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum Event {
-    /// A message was sent; it flies in these copies.
+    /// A message was sent, as these copies.
     Sent {
-        /// Over which link.
+        /// The link.
         link: Link,
         /// Its copies.
         copies: Vec<CopyId>,
     },
-    /// A message was lost before it flew.
+    /// A message was lost before it was sent.
     NotSent {
-        /// Over which link.
+        /// The link.
         link: Link,
-        /// Why.
+        /// The reason.
         why: Loss,
     },
     /// A copy arrived.
     Delivered {
-        /// Over which link.
+        /// The link.
         link: Link,
-        /// Which.
+        /// The copy.
         copy: CopyId,
     },
     /// A copy was lost on the way.
     Lost {
-        /// Over which link.
+        /// The link.
         link: Link,
-        /// Which.
+        /// The copy.
         copy: CopyId,
-        /// Why.
+        /// The reason.
         why: Loss,
     },
     /// A link was cut.
     Cut {
-        /// Which direction.
+        /// The link, in one direction.
         link: Link,
     },
     /// A link was joined again.
     Joined {
-        /// Which direction.
+        /// The link, in one direction.
         link: Link,
     },
     /// A link was clogged.
     Clogged {
-        /// Which direction.
+        /// The link, in one direction.
         link: Link,
     },
     /// A link runs again.
     Unclogged {
-        /// Which direction.
+        /// The link, in one direction.
         link: Link,
     },
     /// A wall clock jumped.
     ClockJumped {
-        /// Whose.
+        /// The node that owns the clock.
         node: NodeId,
-        /// What it shows now, in milliseconds since 1970.
+        /// Its new reading, in milliseconds since 1970.
         wall_ms: u64,
     },
-    /// From here on nothing more is broken, and everything must come right.
+    /// No more faults are injected from here on, and everything must recover.
     Healed,
-    /// A node asked another for an answer.
+    /// A node sent a request to another.
     Asked {
-        /// Who.
+        /// The requesting node.
         node: NodeId,
-        /// The number of the question; each is asked once, however often it is sent.
+        /// The request id. It stays the same when the request is resent.
         question: u64,
     },
-    /// The answer arrived.
+    /// The response arrived.
     Answered {
-        /// Who had asked.
+        /// The requesting node.
         node: NodeId,
-        /// The number of the question.
+        /// The request id.
         question: u64,
     },
-    /// A node told its client that an object is stored.
+    /// A node acknowledged to its client that an object is stored.
     Acknowledged {
-        /// Which node.
+        /// The node.
         node: NodeId,
         /// The object's name: the hash of its bytes.
         name: String,
     },
     /// Storing an object failed.
     Refused {
-        /// Which node.
+        /// The node.
         node: NodeId,
         /// The object's name.
         name: String,
-        /// What the disk said.
+        /// The disk's error.
         error: String,
     },
-    /// A disk was told to fail an operation.
+    /// A fault was injected into a disk.
     DiskFault {
-        /// Whose disk.
+        /// The node that owns the disk.
         node: NodeId,
     },
     /// A node went down.
     Down {
-        /// Which.
+        /// The node.
         node: NodeId,
         /// Whether the page cache went with it.
         power_cut: bool,
-        /// Operations of the disk it got to.
+        /// The number of disk operations it reached.
         ops: usize,
     },
     /// A node came back.
     Recovered {
-        /// Which.
+        /// The node.
         node: NodeId,
         /// The objects it found: name, and the hash of the bytes under it.
         found: BTreeMap<String, String>,
     },
-    /// A site told its client that a record is written.
+    /// A site acknowledged a written record to its client.
     Wrote {
-        /// Which site.
+        /// The site.
         node: NodeId,
         /// The record.
         record: String,
     },
-    /// A site did not write what its client asked for.
+    /// A site rejected a client's write.
     Declined {
-        /// Which site.
+        /// The site.
         node: NodeId,
-        /// Why.
+        /// The reason.
         why: String,
     },
-    /// A site let others see a record of its own.
+    /// A site published a record of its own.
     Said {
-        /// Which site.
+        /// The site.
         node: NodeId,
-        /// The life of its counter.
+        /// The incarnation of its counter.
         life: u64,
-        /// The place in it.
+        /// The sequence number in it.
         seq: u64,
         /// The record.
         record: String,
     },
-    /// A site began a new life of its counter.
+    /// A site began a new incarnation of its counter.
     Began {
-        /// Which site.
+        /// The site.
         node: NodeId,
-        /// The life.
+        /// The incarnation.
         life: u64,
     },
     /// A site went down and lost what was not synced.
     Crashed {
-        /// Which site.
+        /// The site.
         node: NodeId,
     },
     /// A site is up again.
     Opened {
-        /// Which site.
+        /// The site.
         node: NodeId,
         /// Its own records that it found.
         found: Vec<String>,
     },
-    /// An older state was put back under a site.
+    /// A site was rolled back to an older state.
     SetBack {
-        /// Which site.
+        /// The site.
         node: NodeId,
-        /// It noticed nothing: its memory went back too.
+        /// Whether its memory was rolled back too, so that it noticed nothing.
         alive: bool,
         /// Acknowledged records that no other site had on its disk.
         lost: Vec<String>,
     },
     /// A site is gone for good.
     Gone {
-        /// Which site.
+        /// The site.
         node: NodeId,
         /// Acknowledged records that no other site had on its disk.
         lost: Vec<String>,
     },
     /// A site joined.
     JoinedMesh {
-        /// Which site.
+        /// The site.
         node: NodeId,
     },
-    /// A site whose clock was put right took back what it wrote in its future, and wrote it again.
+    /// A site whose clock was corrected withdrew its future-dated records and rewrote them.
     SteppedBack {
-        /// Which site.
+        /// The site.
         node: NodeId,
-        /// What was taken back.
+        /// The withdrawn records.
         withdrawn: Vec<String>,
-        /// What stands for it, each in the place of the one above.
+        /// Their replacements, in the same order.
         written: Vec<String>,
     },
-    /// The root or an authority ended another site, or part of what it wrote; it is none of those that must agree from here on.
+    /// The root or an authority revoked a site or part of its records. That site no longer has to converge.
     EndedSite {
-        /// Whom.
+        /// The revoked site.
         node: NodeId,
-        /// How.
+        /// The kind of revocation.
         how: String,
     },
-    /// The root or an authority said something of trust that ends no site: it suspended another, lifted that, endorsed
-    /// records, or gave a site another grant.
+    /// The root or an authority wrote a trust record that revokes no site: a suspension, the lifting of one, an
+    /// endorsement, or a new grant.
     Spoke {
-        /// Who.
+        /// The author.
         node: NodeId,
-        /// What.
+        /// A description of the act.
         what: String,
     },
-    /// A site found that a peer does wrong.
+    /// A site detected misbehaviour by a peer.
     Accused {
-        /// Who found it.
+        /// The detecting site.
         node: NodeId,
-        /// Of whom.
+        /// The accused peer.
         peer: NodeId,
-        /// Whether that peer is meant to do wrong.
+        /// Whether that peer is meant to misbehave.
         misbehaves: bool,
-        /// What.
+        /// The reason.
         why: String,
     },
-    /// A site's kept view was compared with the one of all its records.
+    /// A site's stored view was compared with the one computed from all its records.
     Checked {
-        /// Which site.
+        /// The site.
         node: NodeId,
         /// Whether they were the same.
         sound: bool,
     },
-    /// What all sites together hold, at the end.
+    /// The union of all sites' records, at the end.
     Union {
         /// The hash of all records.
         records: String,
@@ -240,11 +240,11 @@ pub enum Event {
         /// Topics with two heads.
         conflicts: Vec<String>,
     },
-    /// What a site holds and shows, at the end.
+    /// A site's records and view, at the end.
     Shows {
-        /// Which site.
+        /// The site.
         node: NodeId,
-        /// How many records it has.
+        /// The number of its records.
         count: usize,
         /// The hash of all records.
         records: String,
@@ -252,9 +252,9 @@ pub enum Event {
         view: String,
         /// Topics it shows as conflicts.
         conflicts: Vec<String>,
-        /// Acknowledged records that are not found here although nothing took their place.
+        /// Acknowledged records that are not found here although nothing replaced them.
         unfound: Vec<String>,
-        /// Whether it lives in a life that others hold a different record of, or more than it does.
+        /// Whether others hold a different record, or more records, of its current incarnation.
         behind: bool,
     },
     /// The end of the run.
@@ -266,7 +266,7 @@ pub enum Event {
 pub struct Entry {
     /// Microseconds of virtual time.
     pub at_us: u64,
-    /// What happened.
+    /// The event.
     #[serde(flatten)]
     pub event: Event,
 }

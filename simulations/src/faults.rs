@@ -1,7 +1,7 @@
-//! When what breaks: the plan of a scenario, dated by the seed.
+//! The fault schedule: the plan of a scenario, timed by the seed.
 //!
-//! All dates are drawn before the run begins, each kind of fault from its own fork, so that more power cuts do not move
-//! the link cuts. Every fault that has an end has its end in the plan too.
+//! All times are drawn before the run begins, each kind of fault from its own fork, so that more power cuts do not move
+//! the link cuts. The plan also holds the end of every fault that has one.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use crate::network::{Link, NodeId};
 use crate::rng::Rng;
 use crate::scenario::Scenario;
 
-/// Something that breaks, or stops being broken.
+/// The start or end of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mishap {
-    /// A node's power goes: what was not synced may be gone.
+    /// A node loses power, and perhaps its unsynced data.
     PowerCut(NodeId),
     /// A node's process is killed: the page cache survives.
     Kill(NodeId),
@@ -29,31 +29,31 @@ pub enum Mishap {
     Unclog(Link),
     /// A wall clock jumps by milliseconds.
     Jump(NodeId, i64),
-    /// It is put right.
+    /// A wall clock is corrected.
     PutRight(NodeId),
     /// A site loses what it has not synced.
     Crash(NodeId),
     /// A site is restored from an older state.
     RollBack(NodeId),
-    /// A site is set back while it runs.
+    /// A site is rolled back while it runs.
     Revert(NodeId),
     /// A site is gone for good.
     Die(NodeId),
     /// A site goes away.
     Leave(NodeId),
-    /// It is back.
+    /// A site that left returns.
     Return(NodeId),
     /// A site joins.
     JoinMesh(NodeId),
     /// A site's disk is full.
     Fill(NodeId),
-    /// It has room again.
+    /// A site's disk has space again.
     MakeRoom(NodeId),
-    /// The root or an authority ends, suspends, endorses or renews something.
+    /// The root or an authority revokes, suspends, endorses or renews something.
     Verdict,
 }
 
-/// The mishaps of a run, by kind and not by date.
+/// Returns the faults of a run, ordered by kind and not by time.
 #[must_use]
 pub fn schedule(scenario: &Scenario, rng: &Rng) -> Vec<(Duration, Mishap)> {
     let plan = &scenario.faults;
@@ -111,7 +111,7 @@ fn jumped(mishap: &Mishap) -> Option<NodeId> {
     if let Mishap::Jump(node, _) = mishap { Some(*node) } else { None }
 }
 
-/// Something that befalls a node for a while.
+/// Schedules temporary node faults, each with its end.
 fn with_end(
     scenario: &Scenario,
     mut rng: Rng,
@@ -205,7 +205,7 @@ mod tests {
         schedule(&Scenario::parse("x", &format!("{head}{faults}")).unwrap(), &Rng::from_seed(1))
     }
 
-    /// Of each that begins, the end follows for the same node, within a time.
+    /// Asserts that each fault ends at the same node within `within_ms`.
     fn ends_in_time(all: &[(Duration, Mishap)], within_ms: u64, end_of: impl Fn(&Mishap) -> Option<Mishap>) {
         let begun = all.iter().filter_map(|(at, mishap)| end_of(mishap).map(|end| (*at, end)));
         for (from, end) in begun {

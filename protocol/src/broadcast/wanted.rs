@@ -1,4 +1,4 @@
-//! Records that neighbours announced and that are not here: who has them, and when to ask whom.
+//! Missing records that neighbours announced, with their holders and the schedule for requesting them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -13,24 +13,24 @@ const MAX_HOLDERS: usize = 4;
 #[derive(Clone, Debug)]
 struct Want {
     due: Duration,
-    /// Who announced it and was not asked yet.
+    /// Neighbours that announced the record and have not been asked yet.
     holders: VecDeque<NodeKey>,
     asked: Option<NodeKey>,
-    /// Who is charged for the place.
+    /// The neighbour whose quota this entry counts against.
     first: NodeKey,
 }
 
-/// A moment has come.
+/// A missing record whose timer expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Due {
     pub(super) short: ShortRecordId,
-    /// It was asked and did not answer.
+    /// The neighbour that was asked and did not respond.
     pub(super) silent: Option<NodeKey>,
-    /// Whom to ask now.
+    /// The neighbour to ask next.
     pub(super) ask: Option<NodeKey>,
 }
 
-/// See the module.
+/// The queue of missing records.
 #[derive(Clone, Debug)]
 pub(super) struct Wanted {
     wants: BTreeMap<ShortRecordId, Want>,
@@ -43,7 +43,7 @@ impl Wanted {
         Self { wants: BTreeMap::new(), due: BTreeSet::new(), places: BTreeMap::new() }
     }
 
-    /// A neighbour has a record; `false` when it announces more than this site can look out for.
+    /// Registers an announcement. Returns `false` if the neighbour announces more than this site can track.
     pub(super) fn heard(&mut self, short: ShortRecordId, from: NodeKey, due: Duration) -> bool {
         if let Some(want) = self.wants.get_mut(&short) {
             if want.holders.len() < MAX_HOLDERS && !want.holders.contains(&from) && want.asked != Some(from) {
@@ -61,7 +61,8 @@ impl Wanted {
         true
     }
 
-    /// It is here, or on its way; gives back who is known to have it, and whom it was asked of.
+    /// Removes a record that arrived or is in transit. Returns its known holders and the neighbour it was requested
+    /// from.
     pub(super) fn came(&mut self, short: &ShortRecordId) -> (VecDeque<NodeKey>, Option<NodeKey>) {
         let Some(want) = self.wants.remove(short) else { return (VecDeque::new(), None) };
         self.due.remove(&(want.due, *short));
@@ -78,7 +79,7 @@ impl Wanted {
         }
     }
 
-    /// The neighbour is gone.
+    /// Forgets a disconnected neighbour.
     pub(super) fn down(&mut self, peer: &NodeKey) {
         for want in self.wants.values_mut() {
             want.holders.retain(|holder| holder != peer);
@@ -92,7 +93,7 @@ impl Wanted {
         self.due.first().map(|(due, _)| *due)
     }
 
-    /// The next record whose moment has come; when nobody is left to ask, it is given up.
+    /// Returns the next record that is due. A record with no holder left to ask is dropped.
     pub(super) fn pop_due(&mut self, now: Duration, answer: Duration) -> Option<Due> {
         let &(due, short) = self.due.first()?;
         if due > now {

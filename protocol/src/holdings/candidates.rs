@@ -1,4 +1,4 @@
-//! Whom to ask, and what came of it.
+//! Ranking of the peers to fetch from, and queries to them.
 
 use std::time::Duration;
 
@@ -10,16 +10,16 @@ use crate::identity::NodeKey;
 use crate::record::ScopeId;
 use crate::roster::Roster;
 
-/// Ranks, in thousandths: what [`super::standing`] counts in.
+/// Ranks, in thousandths, the unit of [`super::standing`].
 const COMPLETE_HERE: u32 = 0;
 const COMPLETE: u32 = 1000;
 const IN_PROGRESS: u32 = 2000;
 const PERHAPS: u32 = 3000;
 
 impl Holdings {
-    /// Who may have one of these (an image, and blobs of it), best first: complete behind the same uplink, in the same
-    /// region, in progress, perhaps; each after those it ranks with by as much as its claims proved false. Only of sites
-    /// that are fresh, as [`crate::presence::Presence::is_fresh`] says.
+    /// Returns the sites that may have one of `digests` (an image and its blobs), best first: complete behind the same
+    /// uplink, in the same region, in progress, possible. False claims lower a site's rank. Only sites that pass
+    /// [`crate::presence::Presence::is_fresh`] are listed.
     #[must_use]
     pub fn candidates(
         &self,
@@ -39,7 +39,7 @@ impl Holdings {
             }
             let is_near = uplink.is_some() && place.uplink == uplink;
             let rank = if rank == COMPLETE && is_near { COMPLETE_HERE } else { rank };
-            // Equals in another order at each site, or all would ask the same one.
+            // Each site breaks ties differently, or all would ask the same peer.
             let mut hasher = blake3::Hasher::new();
             hasher.update(&self.me.0).update(&whose.site.0);
             let tie = *hasher.finalize().as_bytes();
@@ -49,8 +49,8 @@ impl Holdings {
         ranked.into_iter().map(|(_, _, site)| site).take(MAX_CANDIDATES).collect()
     }
 
-    /// A site was asked for so many, and had so many of them: it falls in rank by what it claimed and did not have.
-    /// Answers to [`Holdings::ask`] are counted without this; tell of transfers that failed.
+    /// Records that a site had `had` of `asked` items, and lowers its rank for false claims. Call it for failed
+    /// transfers: responses to [`Holdings::ask`] are counted automatically.
     pub fn answered(&mut self, peer: NodeKey, scope: ScopeId, asked: usize, had: usize, now: Duration) {
         if self.shelf.get(&Whose { scope, site: peer }).is_some() {
             self.standing.answered(peer, asked, had, now);
@@ -64,8 +64,9 @@ impl Holdings {
         rank.is_some_and(|rank| rank != IN_PROGRESS)
     }
 
-    /// Asks a neighbour which of these it has; the number of the question, and what to send. `None` when it is not
-    /// linked, may not hold the scope, or when there are no digests, too many, or too many questions.
+    /// Starts a query for which of `digests` a neighbour has. Returns the query id and the message to send. Returns
+    /// `None` if the peer is not linked or may not hold the scope, or if there are no digests, too many, or too many
+    /// pending queries.
     pub fn ask(
         &mut self,
         peer: NodeKey,
@@ -87,7 +88,7 @@ impl Holdings {
         Some((id, effect))
     }
 
-    /// Answers [`HoldingsEffect::Asked`]: for each digest, in order, whether it is here.
+    /// Responds to [`HoldingsEffect::Asked`]. `had` gives the presence of each digest, in order.
     #[must_use]
     pub fn answer(&self, peer: NodeKey, id: u32, had: &[bool]) -> HoldingsEffect {
         let have = if had.iter().all(|had| *had) {

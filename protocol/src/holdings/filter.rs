@@ -1,4 +1,4 @@
-//! A filter over blob digests: says "perhaps" of what a site holds, "no" of most else, and names nothing.
+//! A Bloom filter over a site's blob digests. It tests membership without listing them.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,13 +7,13 @@ use crate::Digest;
 use crate::identity::NodeKey;
 use crate::record::ScopeId;
 
-/// Bits for each blob: with 7 probes one in 120 answers "perhaps" is wrong.
+/// Bits per blob. With 7 probes the false positive rate is one in 120.
 const BITS: usize = 10;
 
-/// Least bytes of a filter: in a smaller one chance alone could set too many bits.
+/// The minimum filter size in bytes. In a smaller filter, chance alone could set too many bits.
 const LEAST: usize = 128;
 
-/// Most probes.
+/// The most probes per blob.
 const PROBES: u8 = 7;
 
 /// A Bloom filter, salted: the same blob sets other bits at another site and in another scope.
@@ -30,7 +30,7 @@ impl std::fmt::Debug for Filter {
 }
 
 impl Filter {
-    /// The filter of these blobs. Beyond about 180,000 the rest is left out: nobody is told that they are here.
+    /// Builds the filter of these blobs. Blobs beyond about 180,000 are left out and so not advertised.
     #[must_use]
     pub fn of(blobs: &[Digest], scope: &ScopeId, site: &NodeKey) -> Self {
         let bytes = (blobs.len() * BITS).div_ceil(8).clamp(LEAST, MAX_FILTER);
@@ -54,7 +54,7 @@ impl Filter {
         self.places(blob, scope, site).all(|bit| self.bits.get(bit / 8).is_some_and(|byte| byte & 1 << (bit % 8) != 0))
     }
 
-    /// Bytes it takes.
+    /// The size in bytes.
     pub(super) fn size(&self) -> usize {
         self.bits.len()
     }
@@ -63,7 +63,7 @@ impl Filter {
         (LEAST..=MAX_FILTER).contains(&self.bits.len()) && (1..=PROBES).contains(&self.probes)
     }
 
-    /// Whether so many bits are set that it says "perhaps" of everything.
+    /// Whether so many bits are set that the filter matches everything.
     pub(super) fn claims_everything(&self) -> bool {
         let set: usize = self.bits.iter().map(|byte| byte.count_ones() as usize).sum();
         set * 100 > self.bits.len() * 8 * MAX_FILL_PERCENT

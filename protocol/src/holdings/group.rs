@@ -1,4 +1,4 @@
-//! Sites in a virtual network that loses messages, with a watch on every message, for the tests.
+//! A simulated lossy network of sites for tests. It inspects every message for leaks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use super::*;
 use crate::Timestamp;
 use crate::roster::{Audience, SitePlacement};
 
-/// Who may hold what.
+/// The test roster.
 #[derive(Clone)]
 pub(super) struct Members {
     me: NodeKey,
@@ -53,7 +53,7 @@ pub(super) fn life(start: u64) -> ProcessLife {
     ProcessLife { start: Timestamp(start), number: 1 }
 }
 
-/// The scope all of a group may hold, and the one only the even may.
+/// A scope that all sites may hold, and one that only even-numbered sites may.
 pub(super) const ALL: ScopeId = ScopeId([1; 32]);
 pub(super) const EVEN: ScopeId = ScopeId([2; 32]);
 
@@ -70,7 +70,7 @@ pub(super) struct Group {
     pub(super) loss: usize,
     pub(super) faults: Vec<(usize, NodeKey, Fault)>,
     pub(super) told: Vec<(usize, HoldingsEffect)>,
-    /// Messages that spoke of a scope to one that may not hold it.
+    /// The number of messages that mentioned a scope to a site that may not hold it.
     pub(super) leaks: usize,
     pub(super) deltas: BTreeMap<(usize, usize, Whose, u64), usize>,
     pub(super) bytes: u64,
@@ -79,7 +79,7 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// So many sites of the region "near", then so many of "far".
+    /// Creates `near` sites in the region "near", followed by `far` sites in "far".
     pub(super) fn new(near: usize, far: usize) -> Self {
         let keys: Vec<NodeKey> = (0..near + far).map(|n| secret(n).key()).collect();
         let place = |n: usize| SitePlacement {
@@ -180,7 +180,7 @@ impl Group {
         }
     }
 
-    /// Whether every site of `among` that may knows what `site` holds of a scope.
+    /// Whether every permitted site of `among` knows the images of `site` in a scope.
     pub(super) fn all_know(&self, among: std::ops::Range<usize>, site: usize, scope: ScopeId, images: &Images) -> bool {
         let mut others = among.filter(|n| *n != site && self.members.may_hold(&self.keys[*n], &scope));
         others.all(|n| self.sites[n].images(scope, self.keys[site]) == Some(images))

@@ -1,4 +1,4 @@
-//! Neighbours that lie, and bytes from anywhere.
+//! Tests with lying neighbours and arbitrary bytes.
 
 use proptest::prelude::*;
 
@@ -6,7 +6,7 @@ use super::group::*;
 use super::message::sign_claim;
 use super::*;
 
-/// What site 1 says to site 0.
+/// Delivers a message from site `from` to site 0.
 fn say(group: &mut Group, from: usize, message: &Message) -> Vec<HoldingsEffect> {
     let (peer, now, roster) = (group.keys[from], group.now, group.roster(0));
     group.sites[0].receive(peer, &message.encode(), now, &roster)
@@ -55,7 +55,7 @@ fn what_is_about_or_from_one_that_may_not_hold_the_scope_is_dropped() {
         from: 0,
         changes: vec![(image(1), Some(HoldingState::Complete))],
     };
-    // From one that may not; about one that may not; of nobody known; of another region.
+    // From a site without access, about a site without access, about an unknown site, about another region.
     assert!(say(&mut group, 1, &delta(2)).is_empty());
     assert!(say(&mut group, 2, &delta(3)).is_empty());
     assert!(say(&mut group, 2, &delta(50)).is_empty());
@@ -91,7 +91,7 @@ fn a_filter_that_claims_everything_is_a_fault_and_an_honest_one_never() {
     let forged = Message::Filter { claim: claim(5, 1, 1, &[]), handed_on: true };
     assert_eq!(say(&mut group, 1, &forged), [HoldingsEffect::Failed(group.keys[1], Fault::Signature)]);
     assert_eq!(group.sites[0].remembered().0, 0);
-    // Those that come too often are not handed on.
+    // Messages that come too often are not forwarded.
     let blobs: Vec<Digest> = (0..50).map(image).collect();
     let handed_on: usize = (1..=50)
         .map(|n| say(&mut group, 4, &Message::Filter { claim: claim(4, 4, n as u64, &blobs[..n]), handed_on: false }))

@@ -1,4 +1,4 @@
-//! What two sites say to each other about who has what.
+//! The messages of the holdings protocol.
 
 use std::collections::BTreeMap;
 
@@ -15,22 +15,22 @@ use crate::{Digest, canonical};
 const HEAD: &str = "portolan holdings head 1";
 const FILTER: &str = "portolan holdings filter statement 1";
 
-/// What a peer did that no site of ours does.
+/// A protocol violation by a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// A message longer than [`MAX_MESSAGE`].
     #[error("the message is too long")]
     TooLong,
-    /// Bytes that are no message.
+    /// Bytes that do not decode as a message.
     #[error("not a holdings message")]
     Encoding,
-    /// More entries than a message may have, or a size that is none.
+    /// Too many entries, or an invalid size.
     #[error("the message exceeds its limits")]
     Bounds,
     /// A statement that the site it names did not sign.
     #[error("a statement is not signed by the site it names")]
     Signature,
-    /// Changes or pages that do not make the set the site has signed.
+    /// Changes or pages that do not add up to the set the site signed.
     #[error("the forwarded data does not match the site's signature")]
     Root,
     /// A filter with so many bits set that it claims everything.
@@ -38,19 +38,19 @@ pub enum Fault {
     Filled,
 }
 
-/// How an image is held.
+/// The state of an image at a site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum HoldingState {
-    /// Some of it is here, and it is being fetched.
+    /// Partly present and being fetched.
     InProgress,
-    /// All of it is here.
+    /// Fully present.
     Complete,
 }
 
 /// The images of a set, by the digest of their manifest.
 pub type Images = BTreeMap<Digest, HoldingState>;
 
-/// Whose set, of which scope.
+/// The identity of a set: its scope and site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Whose {
     /// The scope.
@@ -59,101 +59,101 @@ pub struct Whose {
     pub site: NodeKey,
 }
 
-/// Which of the sets of a site: the later life, in it the greater number.
+/// The version of a site's set, ordered by process life and then by number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Version {
-    /// Of the site.
+    /// The site's process life.
     pub life: ProcessLife,
     /// Its number in that life, from 1.
     pub number: u64,
 }
 
-/// A site's word on what its set is: all else is checked against it, whoever hands it on.
+/// A site's signed summary of its set. Deltas and pages are verified against it, whoever forwards them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    /// Whose set.
+    /// The scope and site of the set.
     pub whose: Whose,
-    /// Which.
+    /// The version of the set.
     pub version: Version,
-    /// How many images.
+    /// The number of images.
     pub count: u32,
     /// The hash of the set.
     pub root: [u8; 32],
 }
 
-/// A filter and whose it is.
+/// A filter with its owner and version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// Whose blobs.
+    /// The scope and site of the blobs.
     pub whose: Whose,
-    /// Which.
+    /// The version of the filter.
     pub version: Version,
-    /// What it claims.
+    /// The filter of the blobs that the site claims.
     pub filter: Filter,
 }
 
-/// What is had of a batch.
+/// The digests of a query that are present.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Have {
     /// Nothing.
     None,
     /// All.
     All,
-    /// A bit each, the lowest first.
+    /// One bit per digest, lowest bit first.
     Some(Vec<u8>),
 }
 
 /// A message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
-    /// What changed in a set.
+    /// Changes to a set.
     Delta {
-        /// What it is afterwards.
+        /// The head after the changes.
         head: SignedStatement<Head>,
         /// The number of the version before.
         from: u64,
         /// Changes, ascending by digest.
         changes: Vec<(Digest, Option<HoldingState>)>,
     },
-    /// Which sets the sender has. Whoever has older ones asks.
+    /// The sets that the sender has. A receiver with an older version requests the set.
     Have(Vec<(Whose, Version)>),
-    /// Asks for a set from a place on.
+    /// A request for a page of a set.
     Want {
-        /// Which set.
+        /// The requested set.
         whose: Whose,
-        /// After this image.
+        /// The image after which the page starts.
         after: Option<Digest>,
     },
     /// A part of a set.
     Page {
-        /// What the whole is.
+        /// The head of the whole set.
         head: SignedStatement<Head>,
-        /// After this image.
+        /// The image after which the page starts.
         after: Option<Digest>,
-        /// Ascending. Fewer than [`MAX_PAGE`]: these are the last.
+        /// The images, ascending. Fewer than [`MAX_PAGE`] marks the last page.
         images: Vec<(Digest, HoldingState)>,
     },
-    /// What a site may hold.
+    /// A filter of the blobs that a site may have.
     Filter {
-        /// As the site signed it.
+        /// The claim as the site signed it.
         claim: SignedStatement<Claim>,
-        /// It was handed on: it goes no further.
+        /// Whether the filter was forwarded. It is not forwarded again.
         handed_on: bool,
     },
-    /// Which of these do you have?
+    /// A query for which digests the receiver has.
     Ask {
-        /// To tell answers apart.
+        /// The query id, which the response repeats.
         id: u32,
-        /// In this scope.
+        /// The scope to look in.
         scope: ScopeId,
         /// At most [`MAX_ASK`].
         digests: Vec<Digest>,
     },
-    /// The answer. It names no scope: the number is enough.
+    /// The response to a query. It names no scope, since the id is enough.
     Answer {
-        /// Of the question.
+        /// The query id.
         id: u32,
-        /// What is had.
+        /// The digests that are present.
         have: Have,
     },
 }
@@ -192,13 +192,13 @@ fn root_of(images: &Images) -> [u8; 32] {
 }
 
 impl Message {
-    /// The one encoding.
+    /// Returns the canonical encoding.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         canonical::encode(self)
     }
 
-    /// Reads a message; signatures are not judged here.
+    /// Decodes a message without verifying signatures.
     ///
     /// # Errors
     /// [`Fault::TooLong`], [`Fault::Encoding`], [`Fault::Bounds`].
@@ -229,7 +229,7 @@ impl Message {
         if fits { Ok(message) } else { Err(Fault::Bounds) }
     }
 
-    /// Every scope the message says something about, and the sites it names: what the receiver must be allowed to hear.
+    /// Returns every scope that the message mentions. The receiver must be allowed to hold them all.
     #[must_use]
     pub fn speaks_of(&self) -> Vec<ScopeId> {
         match self {

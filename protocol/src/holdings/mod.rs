@@ -1,17 +1,18 @@
-//! Who has what: soft state, never records.
+//! Tracking of the content that each site holds. This is soft state, never records.
 //!
-//! Each site keeps one versioned set of images per scope, and signs the hash of each version ([`Head`]). Changes go to
-//! the neighbours of its region and from them on, each once; who missed one asks for the whole set, in pages. Whoever hands
-//! a set on, it is checked against the hash. Beyond the region, and to and from metered sites, goes a [`Filter`] per scope.
+//! Each site keeps one versioned set of images per scope and signs the hash of each version ([`Head`]). Changes are
+//! sent to the neighbours in its region, which forward each once. A site that missed one requests the whole set in
+//! pages. A set is verified against the hash, whoever forwards it. Across regions, and to and from metered sites, a
+//! [`Filter`] per scope is sent instead.
 //!
-//! - **Nothing about a scope is said to a site that may not hold it**: every message leaves through one gate, which asks
-//!   the roster about every scope the message speaks of. What comes from, or is about, a site that may not hold the scope
-//!   is dropped.
-//! - Claims are hints. A question ([`Holdings::ask`]) decides, and who claims falsely falls in rank, for a while.
-//! - Everything remembered is bounded; what was renewed longest ago goes first, and a site's own share bounds what it can
-//!   drive out.
+//! - **Nothing about a scope is sent to a site that may not hold it**: every message leaves through one function, which
+//!   checks each scope it mentions against the roster. Input from or about a site that may not hold the scope is
+//!   dropped.
+//! - Claims are hints. A query ([`Holdings::ask`]) decides, and false claims lower a site's rank for a while.
+//! - All state is bounded. The least recently renewed entry is evicted first, and a per-site quota limits what one site
+//!   can displace.
 //!
-//! No I/O, no clock, no randomness here. State lives in [`Holdings`] only.
+//! All state lives in [`Holdings`].
 
 mod candidates;
 mod filter;
@@ -50,7 +51,7 @@ pub const MAX_MESSAGE: usize = 64 * 1024;
 /// Most images of a set.
 pub const MAX_ITEMS: usize = 4096;
 
-/// Most changes of a delta; with more the whole set is asked for.
+/// The most changes in a delta. With more, the whole set is requested.
 pub const MAX_CHANGES: usize = 256;
 
 /// Most images of a page.
@@ -59,33 +60,33 @@ pub const MAX_PAGE: usize = 512;
 /// Most sets named in a message.
 pub const MAX_HAVE: usize = 64;
 
-/// Most digests of a question.
+/// The most digests in a query.
 pub const MAX_ASK: usize = 256;
 
-/// Most bytes of a filter: a good 26,000 blobs at ten bits.
+/// The largest filter in bytes: just over 26,000 blobs at ten bits each.
 pub const MAX_FILTER: usize = 32 * 1024;
 
-/// A filter with more of its bits set, in percent, claims everything. An honest one has half of them set.
+/// The highest percentage of set bits in a valid filter. An honest filter has half of them set.
 pub const MAX_FILL_PERCENT: usize = 60;
 
-/// Most sets and filters remembered.
+/// The most sets and filters cached.
 pub const MAX_REMEMBERED: usize = 8192;
 
-/// Most bytes remembered, about.
+/// The approximate cache limit in bytes.
 pub const MAX_BYTES: usize = 16 << 20;
 
-/// Most bytes remembered of one site.
+/// The cache limit in bytes for one site.
 pub const MAX_SITE_BYTES: usize = 1 << 20;
 
-/// Most sets that are being fetched in pages, in all and from one neighbour.
+/// The most sets being fetched in pages at once.
 pub const MAX_FETCHING: usize = 64;
-/// See [`MAX_FETCHING`].
+/// The share of [`MAX_FETCHING`] for one neighbour.
 pub const MAX_FETCHING_FROM: usize = 16;
 
-/// Most questions that wait for their answer.
+/// The most pending queries.
 pub const MAX_ASKED: usize = 256;
 
-/// Most candidates named.
+/// The most candidates returned.
 pub const MAX_CANDIDATES: usize = 32;
 
 /// Most neighbours at a time.
@@ -94,56 +95,56 @@ pub const MAX_LINKS: usize = 256;
 /// Most scopes of this site.
 pub const MAX_SCOPES: usize = 4096;
 
-/// How long a page or an answer is waited for.
+/// The timeout for a page or a query response.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// For how long changes are gathered.
+/// The interval over which changes are batched.
 pub const BATCH: Duration = Duration::from_secs(5);
 
-/// Between two reminders of which sets there are, of [`REMINDED`] sets each. Links lose nothing while they stand, and a
-/// new one begins with all sets; so what reminders cost a site at rest decides.
+/// The interval between reminders, which list [`REMINDED`] sets each. Open links lose nothing and a new link starts
+/// with all sets, so the cost to an idle site determines this value.
 pub const REMIND: Duration = Duration::from_secs(240);
 
-/// Sets of a reminder, once a neighbour has heard of all.
+/// The number of sets in a reminder, once the neighbour has been sent all of them.
 pub const REMINDED: usize = 8;
 
-/// Between two filters of a scope to a neighbour.
+/// The interval between two filters of a scope to one neighbour.
 pub const FILTER_AFTER: Duration = Duration::from_secs(600);
 
-/// What the machine wants done.
+/// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HoldingsEffect {
-    /// Give this to the neighbour.
+    /// Send these bytes to the neighbour.
     Send(NodeKey, Vec<u8>),
-    /// The neighbour did wrong.
+    /// The neighbour violated the protocol.
     Failed(NodeKey, Fault),
-    /// The neighbour asks: look it up, and call [`Holdings::answer`].
+    /// A query from a neighbour. Look up the digests and call [`Holdings::answer`].
     Asked {
-        /// Who.
+        /// The requesting neighbour.
         peer: NodeKey,
-        /// For the answer.
+        /// The query id, for the response.
         id: u32,
-        /// In which scope.
+        /// The scope to look in.
         scope: ScopeId,
-        /// For what.
+        /// The digests to look up.
         digests: Vec<Digest>,
     },
-    /// A question of this site was answered.
+    /// A response to a query of this site.
     Answered {
-        /// By whom.
+        /// The responding neighbour.
         peer: NodeKey,
-        /// Which question.
+        /// The query id.
         id: u32,
-        /// In which scope.
+        /// The scope of the query.
         scope: ScopeId,
-        /// What was asked for, and whether it is there.
+        /// Each queried digest, and whether the neighbour has it.
         had: Vec<(Digest, bool)>,
     },
-    /// A question of this site was not answered in time.
+    /// A query of this site timed out.
     Unanswered {
-        /// By whom.
+        /// The queried neighbour.
         peer: NodeKey,
-        /// Which question.
+        /// The query id.
         id: u32,
     },
 }
@@ -151,10 +152,10 @@ pub enum HoldingsEffect {
 /// A set of this site.
 #[derive(Debug, Default)]
 struct Own {
-    /// As signed last.
+    /// The images as last signed.
     images: Images,
     head: Option<SignedStatement<Head>>,
-    /// What is to be signed next.
+    /// The changes not yet signed.
     changes: BTreeMap<Digest, Option<HoldingState>>,
     claim: Option<SignedStatement<Claim>>,
     number: u64,
@@ -163,15 +164,15 @@ struct Own {
 /// A neighbour.
 #[derive(Debug)]
 struct Link {
-    /// Sets go both ways; else filters.
+    /// Whether the link exchanges sets rather than filters.
     takes_sets: bool,
-    /// How far it is reminded, and whether it has heard of all once.
+    /// The position of the reminders, and whether they have covered all sets once.
     cursor: Option<Whose>,
     heard_all: bool,
     next_reminder: Duration,
-    /// Filters given to it: which, and when.
+    /// The version and time of each filter sent to the neighbour.
     given: BTreeMap<ScopeId, (Version, Duration)>,
-    /// When filters were taken of it.
+    /// The time at which each filter was accepted from the neighbour.
     taken: BTreeMap<ScopeId, Duration>,
 }
 
@@ -184,7 +185,7 @@ struct Fetching {
     until: Duration,
 }
 
-/// A question that waits for its answer.
+/// A pending query.
 #[derive(Debug)]
 struct Question {
     peer: NodeKey,
@@ -193,7 +194,7 @@ struct Question {
     until: Duration,
 }
 
-/// What is known of who has what.
+/// The state machine that tracks the content of each site.
 #[derive(Debug)]
 pub struct Holdings {
     secret: NodeSecret,
@@ -208,14 +209,14 @@ pub struct Holdings {
     asked: u32,
     standing: Standing,
     next_work: Duration,
-    /// The gate stands open: to show that the watch on messages sees it.
+    /// Disables the scope check, to show that the tests detect leaks.
     #[cfg(test)]
     pub(crate) says_anything: bool,
 }
 
 impl Holdings {
-    /// A site that holds nothing and knows of nobody, in a life that is later than those before. The seed must be random
-    /// and used for nothing else.
+    /// Creates an empty state. `life` must be later than all earlier ones. The seed must be random and used for nothing
+    /// else.
     #[must_use]
     pub fn new(secret: NodeSecret, life: ProcessLife, seed: [u8; 32]) -> Self {
         Self {
@@ -236,8 +237,8 @@ impl Holdings {
         }
     }
 
-    /// How this site holds an image from now on; `None`: no longer. Others hear of it after a [`Holdings::tick`]. False
-    /// when the set is full: the image is not told of, and found by questions only.
+    /// Sets the local state of an image, or removes it with `None`. Peers learn of it after a [`Holdings::tick`].
+    /// Returns `false` if the set is full: the image is then not advertised, and only queries find it.
     pub fn hold(&mut self, scope: ScopeId, image: Digest, holding: Option<HoldingState>) -> bool {
         if !self.own.contains_key(&scope) && self.own.len() >= MAX_SCOPES {
             return false;
@@ -255,7 +256,7 @@ impl Holdings {
         true
     }
 
-    /// All blobs of this site in a scope, manifests among them: for the filter that goes beyond the region.
+    /// Sets all local blobs of a scope, manifests included, for the filter that is sent beyond the region.
     pub fn blobs(&mut self, scope: ScopeId, blobs: &[Digest]) {
         if !self.own.contains_key(&scope) && self.own.len() >= MAX_SCOPES {
             return;
@@ -270,7 +271,7 @@ impl Holdings {
         }
     }
 
-    /// A neighbour is linked.
+    /// Adds a connected neighbour.
     pub fn up(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) {
         let (Some(here), Some(there)) = (roster.place(&self.me), roster.place(&peer)) else { return };
         if peer == self.me || self.links.len() >= MAX_LINKS {
@@ -289,7 +290,7 @@ impl Holdings {
         self.next_work = self.next_work.min(now + self.draw.up_to(BATCH));
     }
 
-    /// A neighbour is gone. What it asked is forgotten; what it was asked ends at the next [`Holdings::tick`].
+    /// Removes a neighbour. Its queries are forgotten, and queries sent to it end at the next [`Holdings::tick`].
     pub fn down(&mut self, peer: &NodeKey) {
         self.links.remove(peer);
         self.fetching.retain(|_, fetching| fetching.from != *peer);
@@ -298,13 +299,13 @@ impl Holdings {
         }
     }
 
-    /// How many sets and filters of others are remembered, and in how many bytes, about.
+    /// Returns the number of cached sets and filters of other sites, and their approximate size in bytes.
     #[must_use]
     pub fn remembered(&self) -> (usize, usize) {
         (self.shelf.len(), self.shelf.bytes())
     }
 
-    /// What a site of the region says it holds of a scope.
+    /// Returns the images that a site of the region claims in a scope.
     #[must_use]
     pub fn images(&self, scope: ScopeId, site: NodeKey) -> Option<&Images> {
         match self.shelf.get(&Whose { scope, site })? {

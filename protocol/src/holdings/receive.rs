@@ -1,4 +1,4 @@
-//! What a neighbour says.
+//! Handling of messages from neighbours.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::roster::Roster;
 use crate::signed::SignedStatement;
 
 impl Holdings {
-    /// Takes a message of a neighbour that the transport has authenticated. One that is not [`Holdings::up`] is ignored.
+    /// Handles a message from a neighbour that the transport has authenticated. Ignores peers not added with
+    /// [`Holdings::up`].
     pub fn receive(&mut self, peer: NodeKey, bytes: &[u8], now: Duration, roster: &dyn Roster) -> Vec<HoldingsEffect> {
         let mut effects = Vec::new();
         if !self.links.contains_key(&peer) || roster.place(&peer).is_none() {
@@ -71,12 +72,12 @@ impl Holdings {
         }
     }
 
-    /// Whether all concerned may hold the scope.
+    /// Whether this site, the peer and the set's owner may all hold the scope.
     fn all_may(&self, whose: &Whose, peer: NodeKey, roster: &dyn Roster) -> bool {
         [self.me, peer, whose.site].iter().all(|site| roster.may_hold(site, &whose.scope))
     }
 
-    /// Whether to listen to this neighbour about that set of another site.
+    /// Whether to accept another site's set from this neighbour.
     fn hears_set(&self, whose: &Whose, peer: NodeKey, roster: &dyn Roster) -> bool {
         let is_of_region = match (roster.place(&self.me), roster.place(&whose.site)) {
             (Some(here), Some(there)) => here.region == there.region && !there.is_metered,
@@ -88,7 +89,8 @@ impl Holdings {
             && self.all_may(whose, peer, roster)
     }
 
-    /// A set of this site of an earlier life: the present one must be later, or nobody would listen.
+    /// Handles a set that this site signed in a previous life. The current life must sort later, or peers would ignore
+    /// it.
     fn hear_of_itself(&mut self, head: &SignedStatement<Head>) {
         let heard = head.said.version.life;
         if head.said.whose.site == self.me && heard > self.life && is_genuine_head(head) {
@@ -145,7 +147,7 @@ impl Holdings {
         Ok(())
     }
 
-    /// A site that speaks in an earlier life than one it is known from hears what it said then.
+    /// Sends a site its own stored set if it now uses a life that sorts before the stored one.
     fn tell_if_behind(
         &self,
         whose: Whose,
@@ -205,7 +207,7 @@ impl Holdings {
             self.fetching.remove(&whose);
             return Ok(());
         }
-        // Late, or never asked for.
+        // Late, or never requested.
         let Some(fetching) = self.fetching.get_mut(&whose).filter(|fetching| fetching.from == peer) else {
             return Ok(());
         };
@@ -213,7 +215,7 @@ impl Holdings {
             if !is_genuine_head(&head) {
                 return Err(Fault::Signature);
             }
-            // The set has changed meanwhile: from the start, in the time that is left.
+            // The set changed meanwhile: restart within the remaining time.
             fetching.images.clear();
             fetching.head = Some(head.clone());
             if after.is_some() {
@@ -251,7 +253,7 @@ impl Holdings {
     ) -> Result<(), Fault> {
         let whose = claim.said.whose;
         let Some(link) = self.links.get(&peer) else { return Ok(()) };
-        // Of itself over a link for filters, or handed on within the region.
+        // Either the peer's own filter over a filter link, or one forwarded within the region.
         let is_its_place = if handed_on { link.takes_sets } else { whose.site == peer && !link.takes_sets };
         let is_known = match self.shelf.get(&whose) {
             Some(Kept::Filter(held)) => held.said.version >= claim.said.version,

@@ -1,4 +1,4 @@
-//! What this site says, and the gate all of it goes through.
+//! Outgoing messages and the scope check that they all pass.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::record::ScopeId;
 use crate::roster::Roster;
 
 impl Holdings {
-    /// Whatever is due. Call it every few seconds; more often costs little.
+    /// Runs the work that is due. Call it every few seconds. More frequent calls cost little.
     pub fn tick(&mut self, now: Duration, roster: &dyn Roster) -> Vec<HoldingsEffect> {
         let mut effects = Vec::new();
         if now < self.next_work {
@@ -42,7 +42,7 @@ impl Holdings {
         effects
     }
 
-    /// Whether anything about a scope may be said to a site.
+    /// Whether anything about a scope may be sent to a site.
     pub(super) fn may_hear(&self, to: &NodeKey, scope: &ScopeId, roster: &dyn Roster) -> bool {
         #[cfg(test)]
         if self.says_anything {
@@ -51,14 +51,14 @@ impl Holdings {
         roster.may_hold(to, scope)
     }
 
-    /// The gate: the only place where a message becomes an effect.
+    /// Sends a message if it passes the scope check. This is the only place where a message becomes an effect.
     pub(super) fn say(&self, to: NodeKey, message: &Message, roster: &dyn Roster, effects: &mut Vec<HoldingsEffect>) {
         if message.speaks_of().iter().all(|scope| self.may_hear(&to, scope, roster)) {
             effects.push(HoldingsEffect::Send(to, message.encode()));
         }
     }
 
-    /// To all neighbours that take sets, but these.
+    /// Sends to all neighbours that take sets, except those in `but`.
     pub(super) fn to_region(
         &self,
         message: &Message,
@@ -90,7 +90,7 @@ impl Holdings {
         let version = Version { life, number: before + 1 };
         let head = Head::sign(whose, version, &own.images, &self.secret);
         own.head = Some(head.clone());
-        // The first of a life says all, or others would take it for changes to nothing.
+        // The first delta of a life must hold the whole set, because peers apply it to an empty one.
         let is_whole = before > 0 || own.images.keys().all(|image| changes.contains_key(image));
         if changes.len() <= MAX_CHANGES && is_whole {
             Some(Message::Delta { head, from: before, changes: changes.into_iter().collect() })
@@ -99,7 +99,7 @@ impl Holdings {
         }
     }
 
-    /// The sets this site has, from a place on, in turn; those whose site may no longer hold the scope are dropped.
+    /// Sends the next reminder of the sets this site has. Drops sets whose site may no longer hold the scope.
     fn remind(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster, effects: &mut Vec<HoldingsEffect>) {
         let Some(link) = self.links.get(&peer).filter(|link| now >= link.next_reminder) else { return };
         let (count, after) = (if link.heard_all { REMINDED } else { MAX_HAVE }, link.cursor);
@@ -167,7 +167,7 @@ impl Holdings {
         self.say(peer, &Message::Want { whose, after: None }, roster, effects);
     }
 
-    /// A life later than one this site was heard of in: all is signed anew.
+    /// Starts a life later than `heard` and signs everything again.
     pub(super) fn live_after(&mut self, heard: crate::presence::ProcessLife) {
         self.life = crate::presence::ProcessLife::after(heard, self.draw.bits());
         let (life, secret) = (self.life, &self.secret);
@@ -177,7 +177,7 @@ impl Holdings {
         }
     }
 
-    /// When the next tick has work, at the latest.
+    /// The latest time at which the next tick has work.
     #[must_use]
     pub const fn next_work(&self) -> Duration {
         self.next_work

@@ -1,4 +1,4 @@
-//! What is remembered of other sites, within bounds.
+//! A bounded cache of the sets and filters of other sites.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use super::{MAX_BYTES, MAX_REMEMBERED, MAX_SITE_BYTES};
 use crate::identity::NodeKey;
 use crate::signed::SignedStatement;
 
-/// What is remembered of a site and a scope.
+/// The cache entry for a site and a scope.
 #[derive(Debug)]
 pub(super) enum Kept {
     Set { head: SignedStatement<Head>, images: Images },
@@ -24,19 +24,19 @@ impl Kept {
 
     fn bytes(&self) -> usize {
         match self {
-            // A digest, how it is held, and the tree around them.
+            // A digest, its state, and the tree overhead.
             Self::Set { images, .. } => 256 + images.len() * 80,
             Self::Filter(claim) => 256 + claim.said.filter.size(),
         }
     }
 }
 
-/// Eviction: what was renewed longest ago goes first, of the site that brings the new when that site is over its own
-/// share, else of all. A site that claims a great deal drives out its own claims before those of others.
+/// The cache. It evicts the least recently renewed entry: of the inserting site if that is over its quota, otherwise of
+/// all sites. A site that claims a lot thus displaces its own claims first.
 #[derive(Debug, Default)]
 pub(super) struct Shelf {
     kept: BTreeMap<Whose, (u64, Kept)>,
-    /// By when renewed.
+    /// The entries by order of renewal.
     order: BTreeSet<(u64, Whose)>,
     of_site: BTreeMap<NodeKey, (usize, BTreeSet<(u64, Whose)>)>,
     bytes: usize,
@@ -48,13 +48,13 @@ impl Shelf {
         self.kept.get(whose).map(|(_, kept)| kept)
     }
 
-    /// All of a scope, ascending by site.
+    /// Returns the entries of a scope, ascending by site.
     pub(super) fn of_scope(&self, scope: crate::record::ScopeId) -> impl Iterator<Item = (&Whose, &Kept)> {
         let [low, high] = [[0; 32], [0xff; 32]].map(|site| Whose { scope, site: NodeKey(site) });
         self.kept.range(low..=high).map(|(whose, (_, kept))| (whose, kept))
     }
 
-    /// All after one.
+    /// Returns the entries that follow `after`.
     pub(super) fn after(&self, after: Option<Whose>) -> impl Iterator<Item = (&Whose, &Kept)> {
         let from = after.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Excluded);
         self.kept.range((from, std::ops::Bound::Unbounded)).map(|(whose, (_, kept))| (whose, kept))

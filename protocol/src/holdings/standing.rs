@@ -1,20 +1,20 @@
-//! How often a site's claims proved false.
+//! Rank penalties for sites whose claims proved false.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::identity::NodeKey;
 
-/// Ranks a site falls by when all it claimed in a batch proved false.
+/// The penalty for a batch in which every claim was false.
 const FALL: u32 = 1000;
 
-/// The most it can fall: after a while it is tried again.
+/// The largest penalty, so that a site is eventually tried again.
 const LOWEST: u32 = 16 * FALL;
 
-/// In what time half of it is forgotten.
+/// The half-life of a penalty.
 const HALF: Duration = Duration::from_secs(600);
 
-/// Most sites remembered; they are sites that were asked, so this site chose them.
+/// The most sites tracked. Only sites that this site chose to query get an entry.
 const MAX_REMEMBERED: usize = 1024;
 
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ pub(super) struct Standing {
 }
 
 impl Standing {
-    /// How far a site has fallen, in thousandths of a rank.
+    /// Returns a site's penalty, in thousandths of a rank.
     pub(super) fn of(&self, site: &NodeKey, now: Duration) -> u32 {
         self.fallen.get(site).map_or(0, |(points, at)| {
             let halves = now.saturating_sub(*at).as_secs() / HALF.as_secs();
@@ -31,7 +31,7 @@ impl Standing {
         })
     }
 
-    /// A site was asked for so many things it claimed to have, and had so many.
+    /// Records that a site had `had` of the `asked` items that it claimed.
     pub(super) fn answered(&mut self, site: NodeKey, asked: usize, had: usize, now: Duration) {
         let missing = asked.saturating_sub(had);
         let fall = u32::try_from(missing * FALL as usize / asked.max(1)).unwrap_or(FALL).min(FALL);

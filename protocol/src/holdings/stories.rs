@@ -1,11 +1,11 @@
-//! What happens among sites of a group.
+//! Scenario tests on a group of sites.
 
 use proptest::prelude::*;
 
 use super::group::*;
 use super::*;
 
-/// Two regions, two links between them, everybody with something in both scopes where it may.
+/// Builds two regions joined by two links. Each site has content in both scopes, where permitted.
 fn settled(loss: usize, guard: bool) -> Group {
     let mut group = Group::new(10, 8);
     group.loss = loss;
@@ -48,7 +48,7 @@ fn nothing_is_said_of_a_scope_to_one_that_may_not_hold_it() {
     for site in (1..18).step_by(2) {
         assert!(group.sites[site].candidates(EVEN, &[image(4)], group.now, &group.roster(site), &|_| true).is_empty());
     }
-    // The watch sees what goes out when the gate stands open.
+    // Leaks are detected when the scope check is disabled.
     assert!(settled(100, false).leaks > 100);
 }
 
@@ -75,7 +75,7 @@ fn candidates_come_in_order_of_nearness_and_certainty() {
     group.sites[10].blobs(ALL, &[wanted, image(10)]);
     group.run(secs(700));
     assert_eq!(group.candidates(0, ALL, wanted), [1, 5, 6, 10], "the first shares the uplink");
-    // The filter was handed on within the region, and no further.
+    // The filter was forwarded within the region, and no further.
     assert_eq!(group.candidates(7, ALL, wanted)[2..], [6, 10]);
     let fresh = |key: &NodeKey| *key != group.keys[5];
     let named = group.sites[0].candidates(ALL, &[wanted], group.now, &group.roster(0), &fresh);
@@ -90,7 +90,7 @@ fn a_new_life_replaces_the_old_even_when_the_clock_was_set_back() {
     group.sites[3].hold(ALL, image(801), Some(HoldingState::Complete));
     group.sites[3].hold(ALL, image(800), Some(HoldingState::InProgress));
     group.run(secs(20));
-    // Changed while it finds out that it is not believed: as many changes as images.
+    // The set changes while the site learns that peers ignore it: as many changes as images.
     group.sites[3].hold(ALL, image(800), None);
     group.sites[3].hold(ALL, image(801), Some(HoldingState::InProgress));
     group.sites[3].hold(ALL, image(802), Some(HoldingState::Complete));

@@ -1,4 +1,4 @@
-//! What people do, as records: projects, pushes, tags, deletes, and taking them back.
+//! User operations as records: projects, pushes, tags, deletes and undeletes.
 
 use super::{Ledger, WriteError};
 use crate::record::governed::Member;
@@ -8,34 +8,34 @@ use crate::trust::{Endorsement, Farewell, Grant, Revocation, Suspension};
 use crate::view::Topic;
 use crate::{Digest, ProjectName, RepositoryName, Tag, Timestamp};
 
-/// Something to be written.
+/// A request to write a record.
 #[derive(Clone, Debug)]
 pub struct Say<'a> {
-    /// Where.
+    /// The scope of the record.
     pub scope: ScopeId,
-    /// What kind of thing.
+    /// The kind of the record.
     pub kind: RecordKind,
-    /// Which.
+    /// The key of the record.
     pub key: RecordKey,
-    /// What is said; `None` deletes.
+    /// The value. `None` deletes.
     pub value: Option<Vec<u8>>,
-    /// What its author must be allowed.
+    /// The permission that the author needs.
     pub action: Option<GrantAction>,
-    /// Who is behind it.
+    /// The actor responsible for the write.
     pub actor: &'a str,
-    /// The name the scope is bound to, when the record itself shows it first.
+    /// The name the scope is bound to, if this record is the first to prove it.
     pub name: Option<ProjectName>,
 }
 
 impl<'a> Say<'a> {
-    /// A value of a kind.
+    /// Builds a write of a value.
     #[must_use]
     pub fn value(scope: ScopeId, kind: RecordKind, key: RecordKey, value: &impl ValueLayout, actor: &'a str) -> Self {
         let value = Some(value.to_bytes());
         Self { scope, kind, key, value, action: kind.action(), actor, name: None }
     }
 
-    /// The end of something.
+    /// Builds a delete.
     #[must_use]
     pub const fn delete(scope: ScopeId, kind: RecordKind, key: RecordKey, actor: &'a str) -> Self {
         let action = match kind {
@@ -45,7 +45,7 @@ impl<'a> Say<'a> {
         Self { scope, kind, key, value: None, action, actor, name: None }
     }
 
-    /// The same again; `None` for a record that can't be interpreted, or whose value is gone.
+    /// Builds a rewrite of a record. Returns `None` if it cannot be interpreted or its value was trimmed.
     pub(super) fn again(record: &'a Record, value: Option<&[u8]>) -> Option<Self> {
         let body = record.body()?;
         if record.value().is_some() != value.is_some() {
@@ -70,7 +70,7 @@ impl<'a> Say<'a> {
 }
 
 impl Ledger {
-    /// Makes a project under a scope bound by a random `nonce`.
+    /// Creates a project under a scope bound by a random `nonce`.
     pub fn create_project(
         &mut self,
         name: &ProjectName,
@@ -96,7 +96,7 @@ impl Ledger {
         }
     }
 
-    /// The value of a record, read.
+    /// Returns the decoded value of a record.
     #[must_use]
     pub fn read(&self, id: &RecordId) -> Option<Value> {
         let held = crate::record::RecordLookup::get(&self.set, id)?;
@@ -117,7 +117,7 @@ impl Ledger {
         self.write(Say::value(scope, RecordKind::PROJECT, RecordKey::single(), &project, actor), now)
     }
 
-    /// Changes who writes a project's tags, which begins an epoch.
+    /// Changes a project's tag mode, which begins a new epoch.
     pub fn set_mode(
         &mut self,
         scope: ScopeId,
@@ -131,7 +131,7 @@ impl Ledger {
         })
     }
 
-    /// Closes a project for ever, saying what was seen in it.
+    /// Closes a project permanently, with a census of the records seen in it.
     pub fn close_project(&mut self, scope: ScopeId, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         let project = self.project_value(scope)?;
         let census = self.view.census(&scope);
@@ -156,7 +156,7 @@ impl Ledger {
         if self.view.facts(&scope).is_open() { Ok(()) } else { Err(WriteError::NoProject) }
     }
 
-    /// The mode and epoch a tag is written under here; an error where it has a home elsewhere.
+    /// Returns the mode and epoch for writing a tag here. Fails if the tag's home is another site.
     fn tagging(&self, scope: ScopeId) -> Result<(u32, bool), WriteError> {
         self.check_open(scope)?;
         let (mode, epoch) = self.view.tag_mode(&self.set, &scope).ok_or(WriteError::NoProject)?;
@@ -169,7 +169,7 @@ impl Ledger {
         }
     }
 
-    /// Lets a tag name a digest; `None` deletes the tag.
+    /// Points a tag at a digest. `None` deletes the tag.
     pub fn tag(
         &mut self,
         scope: ScopeId,
@@ -201,10 +201,10 @@ impl Ledger {
         self.write(Say::value(scope, RecordKind::MANIFEST, key, pushed, actor), now)
     }
 
-    /// Deletes a manifest and each tag that names it.
+    /// Deletes a manifest and each tag that points to it.
     ///
     /// # Errors
-    /// [`WriteError`]; what was written before it stands.
+    /// [`WriteError`]. Records written before the error remain.
     pub fn delete_manifest(
         &mut self,
         scope: ScopeId,
@@ -229,7 +229,7 @@ impl Ledger {
         named.collect()
     }
 
-    /// What a tag names.
+    /// Returns the digest that a tag points to.
     #[must_use]
     pub fn tagged(&self, scope: ScopeId, repository: &RepositoryName, tag: &Tag) -> Option<Digest> {
         let topic = Topic { scope, kind: RecordKind::TAG, key: RecordKey::tag(repository, tag) };
@@ -254,17 +254,17 @@ impl Ledger {
         self.write(say, now)
     }
 
-    /// Settles a conflict: says again what one of the heads says, or nothing more.
+    /// Resolves a conflict by writing the chosen head again.
     pub fn resolve(&mut self, chosen: &RecordId, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         let held = crate::record::RecordLookup::get(&self.set, chosen).ok_or(WriteError::NotDeleted)?;
         let say = Say::again(&held.record, held.value.as_deref()).ok_or(WriteError::NotDeleted)?;
         self.write(Say { actor, ..say }, now)
     }
 
-    /// Brings back what was deleted: a tag, a manifest, a member.
+    /// Restores a deleted tag, manifest or member.
     ///
     /// # Errors
-    /// [`WriteError::NotDeleted`], and the others.
+    /// [`WriteError::NotDeleted`], among others.
     pub fn undelete(&mut self, topic: &Topic, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         if topic.kind == RecordKind::PROJECT || !self.view.topic(topic).is_deleted() {
             return Err(WriteError::NotDeleted);
@@ -273,14 +273,14 @@ impl Ledger {
         self.resolve(&last, actor, now)
     }
 
-    /// Lets a node in.
+    /// Admits a node.
     pub fn grant(&mut self, grant: &Grant, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         self.act_of_trust(RecordKind::GRANT, RecordKey::hash(&grant.node.0), grant, actor, now)
     }
 
-    /// Ends a grant or a node.
+    /// Revokes a grant or a node.
     pub fn revoke(&mut self, revocation: &Revocation, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
-        // A key of its own: verdicts stand side by side, and the strictest holds.
+        // A unique key: revocations coexist, and the strictest applies.
         let key = RecordKey::hash(blake3::hash(&revocation.to_bytes()).as_bytes());
         self.act_of_trust(RecordKind::REVOCATION, key, revocation, actor, now)
     }
@@ -290,7 +290,7 @@ impl Ledger {
         self.act_of_trust(RecordKind::SUSPENSION, RecordKey::hash(&suspension.node.0), suspension, actor, now)
     }
 
-    /// Says how far this site's own records go.
+    /// Writes the departure record, which states where this site's own records end.
     pub fn bid_farewell(&mut self, farewell: &Farewell, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         let key = RecordKey::hash(&self.key().0);
         self.act_of_trust(RecordKind::FAREWELL, key, farewell, actor, now)
@@ -308,7 +308,7 @@ impl Ledger {
         self.write(Say::value(scope, kind, key, value, actor), now)
     }
 
-    /// Endorses records of a node, in the scope they stand in.
+    /// Endorses records of a node, in their scope.
     pub fn endorse(
         &mut self,
         scope: ScopeId,
@@ -319,8 +319,8 @@ impl Ledger {
         self.write(Self::list(scope, endorsement, actor), now)
     }
 
-    /// The same for a verdict that is still to be written, and will name this site as the one who endorses in a scope no
-    /// authority may read: until it is here the list is void, unless this site may endorse anyway.
+    /// Endorses records ahead of a revocation that will name this site as the endorser for a scope that no authority
+    /// may read. The list is void until that revocation arrives, unless this site may endorse anyway.
     pub fn endorse_as_asked(
         &mut self,
         scope: ScopeId,
@@ -328,12 +328,12 @@ impl Ledger {
         actor: &str,
         now: Timestamp,
     ) -> Result<RecordId, WriteError> {
-        // The verdict names the list by its digest, so it can't come first: the right is not asked for.
+        // The revocation names the list by digest and so cannot come first. Skip the permission check.
         self.write(Say { action: None, ..Self::list(scope, endorsement, actor) }, now)
     }
 
     fn list<'a>(scope: ScopeId, endorsement: &Endorsement, actor: &'a str) -> Say<'a> {
-        // A key of its own: lists stand side by side.
+        // A unique key: lists coexist.
         let key = RecordKey::hash(blake3::hash(&endorsement.to_bytes()).as_bytes());
         Say::value(scope, RecordKind::ENDORSEMENT, key, endorsement, actor)
     }

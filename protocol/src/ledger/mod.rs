@@ -1,12 +1,12 @@
-//! The ledger of a site: the set it holds, what waits outside it, what it makes of it, and what it writes itself.
+//! The ledger of a site: its record set, the waiting records, the derived view, and its own writes.
 //!
-//! [`Ledger`] joins the machines: records come in through [`Ledger::take`], time through [`Ledger::wake`], and what this
-//! site says goes out through [`Ledger::write`]. It owns all of that state in memory and does no I/O: what must survive
-//! a crash comes out as [`Entry`]s ([`Ledger::entries`]), to be made durable before anything is acknowledged or sent,
-//! and a ledger opened on them ([`Ledger::open`]) is the one that wrote them.
+//! [`Ledger`] combines the state machines. Records enter through [`Ledger::take`], time through [`Ledger::wake`], and
+//! local writes through [`Ledger::write`]. It keeps all state in memory and does no I/O. State that must survive a
+//! crash is returned as [`Entry`]s ([`Ledger::entries`]), which must be durable before anything is acknowledged or
+//! sent. [`Ledger::open`] restores the same ledger from them.
 //!
-//! On arrival only what does not depend on arrival is asked: whether the record is one (`record`), whether its time has
-//! come, and whether its author ever had a grant. All else is a matter of the view.
+//! The checks on arrival do not depend on arrival order: the record is well formed (`record`), its time is due, and its
+//! author ever had a grant. The view decides everything else.
 
 mod acts;
 mod step_back;
@@ -30,10 +30,10 @@ use crate::record::{
 use crate::trust::{Judge, MeshTrust, TrustImpact, VoidReason};
 use crate::view::{MemoryViewStore, StaleJudgements, Topic, View};
 
-/// The value of a record, as it is held.
+/// The stored value of a record.
 pub type Bytes = Arc<[u8]>;
 
-/// Who a site is.
+/// The identity of a site.
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// Its key.
@@ -44,64 +44,64 @@ pub struct Identity {
     pub grant: RecordId,
 }
 
-/// What must be durable, in this order, before anything it follows from is acknowledged or sent.
+/// A log entry. Entries must be durable, in order, before the change behind them is acknowledged or sent.
 #[derive(Clone, Debug)]
 pub enum Entry {
     /// A record of the set.
     Record(Record, Option<Bytes>),
-    /// A record that waits.
+    /// A waiting record.
     Waits(Record, Option<Bytes>),
-    /// Records that are no longer in the set, for a wrong clock wrote them. Its times go with them: bounds before this
-    /// one say nothing any more.
+    /// Records removed from the set because a wrong clock wrote them. Their times are discarded too, so earlier bounds
+    /// no longer apply.
     Withdrawn(Vec<RecordId>),
     /// A withdrawn record of this site's own that is to be written again.
     Owed(Record, Option<Bytes>),
     /// A withdrawn record that was written again.
     Paid(RecordId),
-    /// No time at or above this one was given out.
+    /// An exclusive upper bound on the times issued.
     Bound(HybridTime),
-    /// A new life of the counter.
+    /// A new incarnation of the counter.
     Life(Incarnation),
 }
 
-/// What became of a record that came in.
+/// The outcome of receiving a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reception {
     /// It is in the set now.
     Taken,
-    /// It was there.
+    /// It was already in the set.
     Known,
-    /// It was there without its value, which it has now.
+    /// It was in the set without its value, which is now stored.
     Filled,
     /// It waits outside the set.
     Waits(Why),
-    /// Its time is more than a day away: not kept; its author should write it again.
+    /// Dropped because its time is more than a day ahead. Its author should write it again.
     TooFarAhead,
-    /// Too much waits already: not kept; it may come again.
+    /// Dropped because too many records are waiting. It may be received again.
     NoRoom,
 }
 
-/// Why something was not written.
+/// The reason a write failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// This site may not, or the record would be void for another reason.
+    /// This site lacks permission, or the record would be void for another reason.
     #[error("this site may not write that: {0:?}")]
     Void(VoidReason),
-    /// It would be no record.
+    /// The record would be malformed.
     #[error(transparent)]
     Malformed(#[from] MalformedRecord),
-    /// The project's tags have a home, and it is not here: send it there.
+    /// The project's tags have another site as their home. Forward the write there.
     #[error("the tags of this project can only be written at {0}")]
     Home(String),
     /// There is no such project, or it is closed.
     #[error("the project does not exist or is closed")]
     NoProject,
-    /// What was to be brought back is not deleted.
+    /// The item to restore is not deleted.
     #[error("there is nothing to restore")]
     NotDeleted,
 }
 
-/// See the module.
+/// The in-memory ledger of a site.
 #[derive(Clone, Debug)]
 pub struct Ledger {
     identity: Identity,
@@ -111,22 +111,22 @@ pub struct Ledger {
     waiting: Waiting,
     clock: HybridClock,
     next: Position,
-    /// Records that bear on trust.
+    /// Records that affect trust.
     acts: BTreeSet<RecordId>,
     latest: BTreeMap<NodeKey, (HybridTime, Incarnation)>,
-    /// Lives in which an author said two things at one place.
+    /// Incarnations in which an author wrote two different records at one position.
     forked: BTreeSet<(NodeKey, Incarnation)>,
     is_behind: bool,
-    /// Own records a wrong clock wrote that are not written again yet, in their order.
+    /// Own records written with a wrong clock and not yet rewritten, in order.
     owed: Vec<(Record, Option<Bytes>)>,
     entries: Vec<Entry>,
-    /// How often trust was evaluated: it costs a walk over all acts.
+    /// The number of trust evaluations. Each walks all trust records.
     #[cfg(test)]
     evaluations: usize,
 }
 
 impl Ledger {
-    /// Opens the ledger on what is durable. `life` is a fresh random number, used when none was begun before.
+    /// Opens the ledger from its durable entries. `life` is a fresh random incarnation, used if none was begun before.
     #[must_use]
     pub fn open(identity: Identity, durable: impl IntoIterator<Item = Entry>, life: Incarnation) -> Self {
         let trust = MeshTrust::evaluate(identity.root, []);
@@ -164,7 +164,7 @@ impl Ledger {
                     records.insert(record.id(), (record, value));
                 }
                 Entry::Waits(record, value) => {
-                    // Why it waits is found out again when the ledger wakes.
+                    // The reason to wait is recomputed when the ledger wakes.
                     records.remove(&record.id());
                     self.waiting.put(record, value, Why::Time(Timestamp(0)));
                 }
@@ -178,8 +178,8 @@ impl Ledger {
                 Entry::Life(incarnation) => begun = Some(incarnation),
             }
         }
-        // What was given out below the bound and is not here never left this site: the clock goes on from the records
-        // it holds. Going on from the bound would put it a little further ahead with every start.
+        // Times issued below the bound that are not stored never left this site, so the clock resumes from the stored
+        // records. Resuming from the bound would push it further ahead with every start.
         self.clock = HybridClock::resume(HybridTime::default());
         self.clock.raise(bound);
         match begun {
@@ -187,11 +187,11 @@ impl Ledger {
             None => self.begin(life),
         }
         self.insert_all(records.into_values().collect());
-        // What is durable here was written here.
+        // Records in local storage do not show that this site is behind.
         self.is_behind = false;
     }
 
-    /// Takes in a record whose value was checked, or the value of one that is here without.
+    /// Ingests a record whose value was checked, or the missing value of a stored record.
     pub fn take(&mut self, record: Record, value: Option<Bytes>, now: Timestamp) -> Reception {
         if let Some(held) = self.set.get(&record.id()) {
             if held.value.is_some() || value.is_none() {
@@ -229,8 +229,8 @@ impl Ledger {
         }
     }
 
-    /// Takes in what has waited long enough: its time has come, or its author is known; and writes what this site owes
-    /// since it stepped back. Returns what is in the set now.
+    /// Ingests waiting records that are due or whose author is now known, and rewrites records withdrawn by a clock
+    /// correction. Returns the ids added to the set.
     pub fn wake(&mut self, now: Timestamp) -> Vec<RecordId> {
         let mut taken = Vec::new();
         loop {
@@ -242,7 +242,7 @@ impl Ledger {
                     Ok(Some(why)) => {
                         self.waiting.put(record, value, why);
                     }
-                    // The clock went back since: it will come again when it may.
+                    // The clock has gone back since. The record will be received again later.
                     Err(_) => {}
                 }
             }
@@ -252,21 +252,21 @@ impl Ledger {
             }
             taken.extend(ready.iter().map(|(record, _)| record.id()));
             self.entries.extend(ready.iter().map(|(record, value)| Entry::Record(record.clone(), value.clone())));
-            // A grant among them may let others in.
+            // A grant among them may admit other records.
             self.insert_all(ready);
         }
     }
 
-    /// Writes a record that follows all heads of its topic as this site sees them, and takes it in. It is to be durable
-    /// ([`Ledger::entries`]) before anyone hears of it.
+    /// Writes and ingests a record that follows all known heads of its topic. It must be durable ([`Ledger::entries`])
+    /// before it is sent or acknowledged.
     ///
     /// # Errors
-    /// [`WriteError`]; nothing is written.
+    /// [`WriteError`]. Nothing is written.
     pub fn write(&mut self, say: Say<'_>, now: Timestamp) -> Result<RecordId, WriteError> {
         self.write_for(say, None, now)
     }
 
-    /// As [`Ledger::write`]; `withdrawn` is a record of the same topic, not in the set, that this one stands for.
+    /// Like [`Ledger::write`]. `withdrawn` is a record of the same topic, not in the set, that this one replaces.
     fn write_for(&mut self, say: Say<'_>, withdrawn: Option<RecordId>, now: Timestamp) -> Result<RecordId, WriteError> {
         let topic = Topic { scope: say.scope, kind: say.kind, key: say.key.clone() };
         let time = loop {
@@ -304,8 +304,8 @@ impl Ledger {
         Ok(id)
     }
 
-    /// Drops the value of a record to save room, where no view depends on it ([`View::may_trim`]); `false`, and nothing
-    /// done, elsewhere. It comes back by [`Ledger::take`].
+    /// Drops the value of a record to save space, if no view depends on it ([`View::may_trim`]). Otherwise returns
+    /// `false` and does nothing. [`Ledger::take`] restores the value.
     pub fn trim(&mut self, id: &RecordId) -> bool {
         let Some(held) = self.set.get(id) else { return false };
         let may = held.value.is_some() && self.view.may_trim(&held.record);
@@ -328,14 +328,14 @@ impl Ledger {
             }
             bears_on_trust |= bearing == TrustImpact::Now;
             self.clock.observe(record.time());
-            // Its value was checked when it came; one that does not fit would be left out, as one that was dropped.
+            // The value was checked on arrival. One that does not match is left out, as if trimmed.
             if self.set.insert(record.clone(), value).is_err() {
                 let _ = self.set.insert(record, None);
             }
             ids.push(id);
         }
         let authors = if bears_on_trust { self.trust_after(&ids) } else { BTreeSet::new() };
-        // What is new first: judging anew would take it in without a look at what follows it.
+        // Insert new records first: re-evaluation would add them without checking the records that follow them.
         self.view.insert_all(&self.set, &self.trust, &ids);
         if !authors.is_empty() {
             self.view.rejudge(&self.set, &self.trust, &StaleJudgements { authors, ..StaleJudgements::default() });
@@ -350,7 +350,7 @@ impl Ledger {
         self.trust.changed_since(&earlier)
     }
 
-    /// Evaluates trust anew; gives back whose records may be worth something else now.
+    /// Re-evaluates trust. Returns the authors whose records may have changed validity.
     fn trust_again(&mut self) -> BTreeSet<NodeKey> {
         #[cfg(test)]
         {
@@ -371,33 +371,33 @@ impl Ledger {
             self.forked.insert((author, position.incarnation));
         }
         if author == self.identity.secret.key() && position.incarnation == self.next.incarnation {
-            // Of this life, and not written by it: another box has this key, or this one was set back.
+            // This incarnation, but not written here: another machine has this key, or this one was rolled back.
             self.is_behind |= position.seq >= self.next.seq;
             self.next.seq = self.next.seq.max(position.seq + 1);
         }
     }
 
-    /// A peer holds records of this site's present life up to this place. Behind it, this site lost sight of what it
-    /// wrote: it must begin a new life before it writes again.
+    /// Notes the position up to which a peer holds this site's current incarnation. If this site is behind it, it has
+    /// lost its own writes and must begin a new incarnation before writing again.
     pub fn hear_of_self(&mut self, position: Position) {
         self.is_behind |= position.incarnation == self.next.incarnation && position.seq >= self.next.seq;
     }
 
-    /// Whether a new life must begin ([`Ledger::begin`]) before anything is written: this site is behind what others
-    /// hold of it, or said two things at one place.
+    /// Whether a new incarnation must begin ([`Ledger::begin`]) before the next write: peers hold more of this site's
+    /// records than it does, or it wrote two records at one position.
     #[must_use]
     pub fn must_begin(&self) -> bool {
         self.is_behind || self.forked.contains(&(self.identity.secret.key(), self.next.incarnation))
     }
 
-    /// Begins a new life of the counter, under a fresh random number.
+    /// Begins a new incarnation of the counter. `life` is a fresh random number.
     pub fn begin(&mut self, life: Incarnation) {
         self.next = Position { incarnation: life, seq: 1 };
         self.is_behind = false;
         self.entries.push(Entry::Life(life));
     }
 
-    /// What must become durable, since the last call.
+    /// Takes the entries produced since the last call, which must be made durable.
     pub fn entries(&mut self) -> Vec<Entry> {
         std::mem::take(&mut self.entries)
     }
@@ -407,20 +407,20 @@ impl Ledger {
         self.identity.grant = grant;
     }
 
-    /// Whether an author said two different things at one place in its present life: it gets renew-only handshakes until
-    /// it has begun another.
+    /// Whether an author wrote two different records at one position in its current incarnation. It gets renew-only
+    /// handshakes until it begins another.
     #[must_use]
     pub fn is_flagged(&self, author: &NodeKey) -> bool {
         self.latest.get(author).is_some_and(|(_, life)| self.forked.contains(&(*author, *life)))
     }
 
-    /// The greatest place this site holds of an author's life.
+    /// Returns the highest stored position in an author's incarnation.
     #[must_use]
     pub fn last_of(&self, author: &NodeKey, incarnation: Incarnation) -> Option<Position> {
         self.set.last_of(author, incarnation)
     }
 
-    /// The place the next record of this site gets.
+    /// The position of this site's next record.
     #[must_use]
     pub const fn next(&self) -> Position {
         self.next
@@ -444,25 +444,25 @@ impl Ledger {
         &self.set
     }
 
-    /// What is known of who may say what.
+    /// The trust state, which determines each author's permissions.
     #[must_use]
     pub const fn trust(&self) -> &MeshTrust {
         &self.trust
     }
 
-    /// What holds.
+    /// The view derived from the records.
     #[must_use]
     pub const fn view(&self) -> &View<MemoryViewStore> {
         &self.view
     }
 
-    /// What waits outside the set.
+    /// The records that wait outside the set.
     #[must_use]
     pub const fn waiting(&self) -> &Waiting {
         &self.waiting
     }
 
-    /// Checks the kept view against the one computed from all records; for tests and for `doctor`.
+    /// Checks the incremental view against one computed from all records. Used by tests and `doctor`.
     #[must_use]
     pub fn is_view_sound(&self) -> bool {
         let trust = MeshTrust::evaluate(self.identity.root, self.set.iter());

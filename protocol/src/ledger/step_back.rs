@@ -1,14 +1,14 @@
-//! A wrong clock is put right: what it wrote in the future is withdrawn, owed, and written again as of now.
+//! Recovery from a wrong clock: records dated in the future are withdrawn and rewritten at the current time.
 
 use super::{Entry, Ledger, Say};
 use crate::Timestamp;
 use crate::record::{HybridClock, HybridTime, Incarnation, Record, RecordId};
 
 impl Ledger {
-    /// The wall clock turned out to be far ahead, and was set back. Records of this site that lie in its future are
-    /// withdrawn and written again in a new life. Nobody else has taken them, but where they lie less than a day ahead
-    /// others let them wait, and will take them: what is written for one names it, and so covers it when it is back.
-    /// Records of others wait.
+    /// Handles a wall clock that was far ahead and has been set back. This site's future records are withdrawn and
+    /// rewritten in a new incarnation. No peer has accepted them, but peers keep those less than a day ahead waiting
+    /// and will accept them. Each rewrite therefore names its original, and supersedes it when it returns. Future
+    /// records of other sites wait.
     pub fn step_back(&mut self, life: Incarnation, now: Timestamp) -> Vec<RecordId> {
         let ahead = |record: &Record| record.time().due() > now;
         let held: Vec<_> = self.set.iter().cloned().collect();
@@ -46,8 +46,8 @@ impl Ledger {
         self.pay(now)
     }
 
-    /// Writes again what a wrong clock wrote, as far as this site may by now: its grant may itself have been written by a
-    /// wrong clock, and not be back yet.
+    /// Rewrites the withdrawn records that this site is allowed to write by now. Its grant may also have been written
+    /// with a wrong clock and not be back yet.
     pub(super) fn pay(&mut self, now: Timestamp) -> Vec<RecordId> {
         let mut written = Vec::new();
         for (record, value) in std::mem::take(&mut self.owed) {

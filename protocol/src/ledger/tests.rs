@@ -1,4 +1,4 @@
-//! Stories of one or two ledgers: what survives a crash, what waits, who notices that it was set back.
+//! Tests of one or two ledgers: crash recovery, waiting records and rollback detection.
 
 use std::collections::BTreeMap;
 
@@ -61,7 +61,7 @@ fn pair() -> (Ledger, Ledger, ScopeId) {
     (root, site, scope)
 }
 
-/// Hands over everything one holds.
+/// Copies all records from one ledger to another.
 fn pass(from: &Ledger, to: &mut Ledger, now: Timestamp) -> Vec<Reception> {
     from.set().iter().map(|held| to.take(held.record.clone(), held.value.clone(), now)).collect::<Vec<_>>()
 }
@@ -148,7 +148,7 @@ fn starting_again_and_again_does_not_put_the_clock_ahead() {
 fn what_was_withdrawn_and_comes_back_is_covered_by_what_was_written_for_it() {
     const HOUR: u64 = 3_600_000;
     let (mut root, mut site, scope) = pair();
-    // An hour ahead: others have it wait.
+    // An hour ahead: peers keep it waiting.
     let early = tag(&mut site, scope, b"a", later(HOUR));
     pass(&site, &mut root, NOW);
     assert!(root.waiting().contains(&early));
@@ -156,7 +156,7 @@ fn what_was_withdrawn_and_comes_back_is_covered_by_what_was_written_for_it() {
     tag(&mut site, scope, b"b", later(20));
     sync(&mut root, &mut site, later(30));
     assert_eq!(tagged(&root, scope), Some(Digest::sha256(b"b")));
-    // Its time comes, and it is said all the same.
+    // It becomes due and takes effect after all.
     root.wake(later(2 * HOUR));
     sync(&mut root, &mut site, later(2 * HOUR));
     assert!(root.set().get(&early).is_some());
@@ -195,14 +195,14 @@ fn what_lies_more_than_a_day_ahead_is_written_again_by_its_author() {
     let early = tag(&mut site, scope, b"a", later(YEARS));
     let record = site.set().get(&early).unwrap();
     assert_eq!(root.take(record.record, record.value, NOW), Reception::TooFarAhead);
-    // Its clock is put right.
+    // Its clock is corrected.
     let again = site.step_back(life(77), later(10));
     assert_eq!(again.len(), 1);
     assert!(site.set().get(&early).is_none());
     sync(&mut root, &mut site, later(20));
     assert_eq!(tagged(&root, scope), Some(Digest::sha256(b"a")));
     assert_eq!(ids(&root), ids(&site));
-    // Durably so, and what it writes then is of now.
+    // The correction is durable, and later writes have the current time.
     let mut site = Ledger::open(site.identity.clone(), site.entries(), life(5));
     assert_eq!(ids(&root), ids(&site));
     assert_eq!(site.next().incarnation, life(77));
@@ -224,7 +224,7 @@ fn a_wrong_clock_leaves_nothing_behind_neither_of_refused_writes_nor_of_others_r
     let mut site = Ledger::open(site.identity.clone(), durable.clone(), life(5));
     let own = tag(&mut site, scope, b"a", later(20));
     assert_eq!(moment(&site, &own), later(20));
-    // Another site with the same wrong clock is believed, and then no longer.
+    // Records of another site with the same wrong clock are accepted, and then no longer.
     let far = tag(&mut other, scope, b"b", later(YEARS));
     sync(&mut other, &mut site, later(YEARS));
     assert!(site.set().get(&far).is_some());
@@ -306,7 +306,7 @@ fn a_site_that_was_set_back_notices_and_begins_anew() {
     let snapshot = site.clone();
     tag(&mut site, scope, b"lost", later(1));
     sync(&mut root, &mut site, later(2));
-    // The virtual machine goes back to its snapshot. It may get its own record back before anyone tells it.
+    // The virtual machine reverts to its snapshot. It may receive its own record before a peer reports its position.
     let mut told = snapshot.clone();
     assert!(!told.must_begin());
     pass(&root, &mut told, later(2));
@@ -397,7 +397,7 @@ fn endorsements_of_a_node_nobody_accuses_cost_no_evaluation_and_a_verdict_finds_
     assert!(ids.iter().all(|id| site.set().get(id).is_some()));
     assert_eq!(site.evaluations, before);
     assert!(site.is_view_sound());
-    // A verdict that names the last of them.
+    // A revocation that names the last of them.
     let lists = EndorsementLists { by: root.key(), list: 5000, count: 1, digest: list_digest(&ids[1000..]) };
     let compromise = Compromise { since: NOW, scopes: [(scope, lists)].into(), endorsers: Vec::new() };
     let fall = Revocation::new(Target::Node(node), RevocationVerdict::Compromised(compromise));
@@ -410,7 +410,7 @@ fn endorsements_of_a_node_nobody_accuses_cost_no_evaluation_and_a_verdict_finds_
         ledger.trust().judge(&record, Some(GrantAction::Tag), Some(&"app".parse().unwrap()))
     };
     assert_eq!(judge(&site), Err(VoidReason::NotEndorsed(verdict)));
-    // From here on each says something.
+    // From here on, each list has an effect.
     endorse(&mut root, scope, node, 7000, vec![bad]);
     pass(&root, &mut site, later(7000));
     assert_eq!((site.evaluations, judge(&site)), (before + 2, Ok(())));

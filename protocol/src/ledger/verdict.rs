@@ -1,4 +1,4 @@
-//! Verdicts and receipts, written as a node writes them.
+//! Writing of revocations and receipts, as a node does it.
 
 use super::{Ledger, Say, WriteError};
 use crate::Timestamp;
@@ -22,8 +22,8 @@ impl Ledger {
         revocations.iter().map(|revocation| self.revoke(revocation, "admin", now)).collect()
     }
 
-    /// Writes the lists of a verdict for a mesh of this level, and returns the revocations to sign. `list` is a fresh
-    /// random number, and `arrived` tells when a record reached this site.
+    /// Writes the endorsement lists of a revocation for a mesh of this level, and returns the revocations to sign.
+    /// `list` is a fresh random number. `arrived` returns the time a record reached this site.
     pub fn prepare_verdict(
         &mut self,
         order: VerdictOrder,

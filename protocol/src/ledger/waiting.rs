@@ -1,5 +1,5 @@
-//! Records that are here and not in the set: their time has not come, or their author is not known (yet). Durable like
-//! the set, bounded, and named at the start of a reconciliation so that both sides leave them out.
+//! Received records that are not in the set yet, because their time is not due or their author is unknown. They are
+//! durable like the set and bounded. A reconciliation lists them at its start so that both sides skip them.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,19 @@ use crate::Timestamp;
 use crate::identity::NodeKey;
 use crate::record::{Record, RecordId};
 
-/// Most records that wait at once. More are not kept: they come again.
+/// The most waiting records. Further ones are dropped and received again later.
 pub const MAX_WAITING: usize = 10_000;
 
-/// Most of them that wait for their author's grant: strangers must not keep out those who are only a little early.
+/// The most records that wait for their author's grant, so that unknown authors cannot crowd out records that are only
+/// a little early.
 pub const MAX_STRANGERS: usize = MAX_WAITING / 2;
 
-/// What a record waits for.
+/// The condition that a record waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Why {
-    /// For this moment.
+    /// The time at which it is due.
     Time(Timestamp),
-    /// For a grant of this node.
+    /// A grant for this node.
     Author(NodeKey),
 }
 
@@ -27,12 +28,12 @@ pub enum Why {
 #[derive(Clone, Debug, Default)]
 pub struct Waiting {
     records: BTreeMap<RecordId, (Record, Option<Bytes>, Why)>,
-    /// How many of them wait for a grant.
+    /// The number of records that wait for a grant.
     strangers: usize,
 }
 
 impl Waiting {
-    /// Puts a record in, or notes that it waits for something else now; `false` when there is no room.
+    /// Inserts a record or updates its reason to wait. Returns `false` if the limit is reached.
     pub(super) fn put(&mut self, record: Record, value: Option<Bytes>, why: Why) -> bool {
         let id = record.id();
         let before = self.remove(&id);
@@ -42,7 +43,7 @@ impl Waiting {
             self.strangers += usize::from(is_stranger);
             self.records.insert(id, (record, value, why));
         } else if let Some((record, value, before)) = before {
-            // It was here: it stays, as what it was.
+            // It was already waiting: keep it with its previous reason.
             self.strangers += usize::from(matches!(before, Why::Author(_)));
             self.records.insert(id, (record, value, before));
         }
@@ -55,7 +56,7 @@ impl Waiting {
         removed
     }
 
-    /// Takes out those whose time has come or whose author is known.
+    /// Removes and returns the records that are due or whose author is known.
     pub(super) fn due(&mut self, now: Timestamp, is_known: impl Fn(&NodeKey) -> bool) -> Vec<(Record, Option<Bytes>)> {
         let ready = |(_, _, why): &(Record, Option<Bytes>, Why)| match why {
             Why::Time(moment) => *moment <= now,
@@ -71,24 +72,24 @@ impl Waiting {
         self.records.contains_key(id)
     }
 
-    /// The records that wait, by id, and for what.
+    /// Returns the waiting records in id order, with their reasons.
     pub fn iter(&self) -> impl Iterator<Item = (&Record, Why)> {
         self.records.values().map(|(record, _, why)| (record, *why))
     }
 
-    /// How many wait.
+    /// The number of waiting records.
     #[must_use]
     pub fn len(&self) -> usize {
         self.records.len()
     }
 
-    /// Whether none does.
+    /// Whether no record is waiting.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
 
-    /// The next moment one of them waits for.
+    /// Returns the earliest time at which a record is due.
     #[must_use]
     pub fn next(&self) -> Option<Timestamp> {
         let moments = self.records.values().filter_map(|(_, _, why)| match why {

@@ -1,11 +1,11 @@
-//! Lets the types of `oci-spec` read what clients really push.
+//! An adapter that lets the types of `oci-spec` parse what clients really push.
 //!
-//! Those types follow the specification to the letter. This adapter stands between them and the JSON parser, builds no
-//! tree of the document, and relaxes three things:
+//! Those types follow the specification strictly. This adapter sits between them and the JSON parser, builds no
+//! document tree, and relaxes three rules:
 //!
 //! - A list that is `null`, or absent `layers`, is an empty list, as in Go.
 //! - Members that a registry does not act on (`platform`, `urls`, `data`) are skipped, whatever they hold.
-//! - An array may stand for an object, with the members in order. Stored manifests may have that form.
+//! - An array may replace an object, with the members in order. Stored manifests may have that form.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ use serde::de::{
 
 type MemberNames = &'static [&'static str];
 
-/// The members that are read of a manifest or index.
+/// The members read from a manifest or index.
 const MANIFEST: MemberNames = &[
     "schemaVersion",
     "mediaType",
@@ -30,7 +30,7 @@ const MANIFEST: MemberNames = &[
     "signatures",
 ];
 
-/// The members that are read of a descriptor.
+/// The members read from a descriptor.
 const DESCRIPTOR: MemberNames = &["mediaType", "digest", "size", "artifactType", "annotations"];
 
 /// Reads a manifest or index from a body that is known to be one JSON document.
@@ -189,7 +189,7 @@ impl<'de, A: SeqAccess<'de>> MapAccess<'de> for ByPosition<A> {
     }
 }
 
-/// A seed that is still there when a list turns out to have ended.
+/// A seed that remains available if the list has already ended.
 struct LentSeed<S>(Option<S>);
 
 impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for &mut LentSeed<S> {

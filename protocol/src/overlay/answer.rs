@@ -1,4 +1,4 @@
-//! What peers say, and whether one that asks is let in. State lives in [`Overlay`].
+//! Handling of peer messages and admission of neighbour requests. State lives in [`Overlay`].
 
 use std::time::Duration;
 
@@ -26,16 +26,16 @@ impl Overlay {
         let is_lan = link.kind == Kind::Lan;
         match (message, link.state) {
             (Message::Ask(_), State::Neighbour(_)) => effects.push(OverlayEffect::Send(peer, Message::Yes.encode())),
-            // Each asked the other: both want it, and the question is the answer.
+            // Simultaneous requests: both sides want the link, so a request counts as acceptance.
             (Message::Ask(_), State::Asking(aim)) | (Message::Yes, State::Asking(aim)) => {
                 self.won(peer, aim, now, effects);
             }
             (Message::Ask(why), State::Waiting) => self.asked(peer, why, now, roster, effects),
-            // Said on a crossing of questions, when one connection replaced another.
+            // Sent when requests crossed while one connection replaced another.
             (Message::Yes, State::Neighbour(_)) => {}
             (Message::No(others), State::Asking(aim)) => {
                 self.leave(&peer, effects);
-                // Those behind one uplink are few, and do not turn each other away for long.
+                // Peers behind one uplink are few, so they back off from each other only briefly.
                 let is_soon = aim == Aim::Audience || is_lan;
                 let did = if is_soon { Did::RefusedAudience } else { Did::Refused };
                 self.away.failed(peer, did, now, &mut self.draw);
@@ -60,7 +60,7 @@ impl Overlay {
         Ok(())
     }
 
-    /// Takes in peers that one named.
+    /// Adds the peers that `from` named to the passive view.
     fn hear(&mut self, from: NodeKey, keys: Vec<NodeKey>, roster: &dyn Roster) {
         for key in keys {
             if let Some((kind, is_metered)) = self.judge(&key, roster).filter(|_| !self.links.contains_key(&key)) {
@@ -70,7 +70,7 @@ impl Overlay {
         }
     }
 
-    /// A peer that this site asked is a neighbour.
+    /// Makes a neighbour of a peer that accepted this site's request.
     fn won(&mut self, peer: NodeKey, aim: Aim, now: Duration, effects: &mut Vec<OverlayEffect>) {
         let origin = match aim {
             Aim::Slot | Aim::Improve => Origin::Chosen,
@@ -88,7 +88,7 @@ impl Overlay {
                 self.displace(&out, effects);
             }
         }
-        // More than all slots: what was lent is taken back.
+        // Over the slot limit: reclaim lent slots.
         for _ in 0..self.links.len() {
             let tally = self.tally();
             if tally.ordinary(&self.shares) <= self.shares.most {
@@ -99,7 +99,8 @@ impl Overlay {
         }
     }
 
-    /// A neighbour whose slot another needs more: lent to one that asked, lent to one that was chosen, or else asked.
+    /// Picks a neighbour to displace: an inbound one in a lent slot, then a chosen one in a lent slot, then any inbound
+    /// one.
     fn spare(&mut self, newest: &NodeKey, tally: &Tally, now: Duration) -> Option<NodeKey> {
         let shares = self.shares;
         let lent_asked = |kind: usize| tally.asked[kind] > shares.asked[kind];
@@ -119,13 +120,13 @@ impl Overlay {
         if chosen.is_empty() { last(&|_| true) } else { self.draw.one(&chosen).copied() }
     }
 
-    /// Takes the slot of one that asked, or was lent one; it does not have it back at once.
+    /// Displaces a neighbour that is inbound or in a lent slot, and blocks its return for a while.
     fn turn_out(&mut self, peer: NodeKey, now: Duration, effects: &mut Vec<OverlayEffect>) {
         self.door.turn_away(peer, now);
         self.displace(&peer, effects);
     }
 
-    /// Takes the slot of a neighbour. One that is needed for an audience stays for that.
+    /// Frees a neighbour's slot. A neighbour that an audience needs stays as an audience link.
     fn displace(&mut self, peer: &NodeKey, effects: &mut Vec<OverlayEffect>) {
         if self.held.contains(peer)
             && let Some(link) = self.links.get_mut(peer)
@@ -137,9 +138,9 @@ impl Overlay {
         self.leave(peer, effects);
     }
 
-    /// A peer asks.
+    /// Handles a neighbour request.
     fn asked(&mut self, peer: NodeKey, why: Why, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
-        // It had its chance not long ago; a slot that became free since is for others first.
+        // The peer was rejected recently. A slot freed since then goes to others first.
         let is_early = self.door.is_turned_away(&peer, now);
         let origin = match !is_early && self.room_for(&peer, why, now, effects) {
             true => Some(Origin::Asked),
@@ -162,7 +163,8 @@ impl Overlay {
         }
     }
 
-    /// Whether there is an ordinary slot for a peer that asks, made by giving up another's if need be.
+    /// Finds an ordinary slot for a requesting peer, displacing another neighbour if needed. Returns whether there is
+    /// one.
     fn room_for(&mut self, peer: &NodeKey, why: Why, now: Duration, effects: &mut Vec<OverlayEffect>) -> bool {
         let Some(kind) = self.links.get(peer).map(|link| link.kind.index()) else { return false };
         let (tally, shares) = (self.tally(), self.shares);
@@ -175,7 +177,7 @@ impl Overlay {
         let has_share = tally.asked[kind] < shares.asked[kind]
             || shares.is_guarded && tally.of_kind(kind, &shares) < shares.plan[kind];
         let kept = self.door.alone.filter(|key| self.has_asked(key));
-        // Those beyond the share of their kind; where its own has all it should have, others of the kind as well.
+        // Candidates are those over their kind's share, and also those of the peer's kind if it has its full share.
         let slots: Vec<NodeKey> = self
             .neighbours()
             .filter(|(key, held)| {

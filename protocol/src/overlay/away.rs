@@ -1,4 +1,4 @@
-//! Peers to leave alone for a while. [`Away`] owns what this site found out by trying; nobody is told.
+//! Backoff for peers that failed. [`Away`] holds only local observations, which are never shared.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,16 +7,16 @@ use super::{MAX_AWAY, MAX_BACKOFF, TURNED_AWAY};
 use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
 
-/// What a peer did.
+/// The way in which a peer failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Did {
     /// Could not be reached, did not answer, or left.
     Silent,
     /// Had no slot.
     Refused,
-    /// Had no room for a link of an audience.
+    /// Had no slot for an audience link.
     RefusedAudience,
-    /// Broke the rules.
+    /// Violated the protocol.
     Fault,
 }
 
@@ -28,16 +28,16 @@ struct Entry {
     until: Duration,
 }
 
-/// Peers that failed, and until when.
+/// The failed peers and the end of each backoff.
 #[derive(Debug, Default)]
 pub(super) struct Away {
     peers: BTreeMap<NodeKey, Entry>,
-    /// How soon a silent one is tried again while this site has no neighbour at all: it may have been its own line.
+    /// The retry delay for a silent peer while this site has no neighbour, since its own uplink may have been down.
     pub(super) alone: Option<Duration>,
 }
 
 impl Away {
-    /// A peer failed; returns how often in a row.
+    /// Records a failure. Returns the number of consecutive failures.
     pub(super) fn failed(&mut self, peer: NodeKey, did: Did, now: Duration, draw: &mut SeededRandom) -> u32 {
         let times = self.peers.get(&peer).map_or(0, |entry| entry.times).saturating_add(1);
         let first = Duration::from_secs(match did {
@@ -47,12 +47,12 @@ impl Away {
         });
         let usual = first.saturating_mul(1 << (times - 1).min(8)).min(MAX_BACKOFF);
         let wait = match did {
-            // Before that it would be refused unheard.
+            // An earlier request would be rejected outright.
             Did::Refused => TURNED_AWAY + draw.up_to(TURNED_AWAY / 2),
             Did::Silent | Did::RefusedAudience | Did::Fault => draw.about(usual),
         };
         if self.peers.len() >= MAX_AWAY && !self.peers.contains_key(&peer) {
-            // The one that may be tried soonest is missed least.
+            // Evict the entry whose backoff ends soonest.
             let soonest = self.peers.iter().min_by_key(|(_, entry)| entry.until).map(|(peer, _)| *peer);
             soonest.map(|peer| self.peers.remove(&peer));
         }
@@ -60,14 +60,14 @@ impl Away {
         times
     }
 
-    /// A peer has connected: it is not silent any more.
+    /// Clears the backoff of a silent peer that has connected.
     pub(super) fn came(&mut self, peer: &NodeKey) {
         if self.peers.get(peer).is_some_and(|entry| entry.did == Did::Silent) {
             self.peers.remove(peer);
         }
     }
 
-    /// A peer is a neighbour.
+    /// Clears the backoff of a peer that became a neighbour.
     pub(super) fn accepted(&mut self, peer: &NodeKey) {
         self.peers.remove(peer);
     }
@@ -80,12 +80,12 @@ impl Away {
         })
     }
 
-    /// Whether it may be asked for an audience: that it had no slot does not count.
+    /// Whether the peer may be asked for an audience link. A refused ordinary slot does not count.
     pub(super) fn may_try_for_audience(&self, peer: &NodeKey, now: Duration) -> bool {
         self.peers.get(peer).is_none_or(|entry| entry.until <= now || entry.did == Did::Refused)
     }
 
-    /// Whether it broke the rules not long ago.
+    /// Whether the peer violated the protocol recently.
     pub(super) fn is_shut_out(&self, peer: &NodeKey, now: Duration) -> bool {
         self.peers.get(peer).is_some_and(|entry| entry.did == Did::Fault && entry.until > now)
     }
@@ -96,7 +96,7 @@ impl Away {
     }
 }
 
-/// How fast this site dials: at once when something has just changed, slower the longer nothing succeeds.
+/// The dial rate limit: immediate after a change, and slower the longer no dial succeeds.
 #[derive(Debug)]
 pub(super) struct DialRate {
     most: u32,

@@ -1,7 +1,7 @@
-//! Whom of those that ask this site lets in. [`Door`] owns the lot each has here, and who was turned away not long ago.
+//! Admission of inbound neighbours. [`Door`] owns the lottery ranks and the recently rejected peers.
 //!
-//! A place goes by lot, not to who comes first: each key has a rank that this site alone can compute, another at every
-//! site and in every [`LOTS_STAY`]. So a key that asks every second has what one has that asks once.
+//! Slots go by lottery, not by arrival order. Each key has a rank that only this site can compute, and that differs per
+//! site and per [`LOTS_STAY`]. So requesting every second is no better than requesting once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,19 +10,19 @@ use super::{ALONE_STAY, LOTS_STAY, MAX_TURNED_AWAY, TURNED_AWAY};
 use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
 
-/// Lots and refusals.
+/// The lottery and the recent rejections.
 #[derive(Debug)]
 pub(super) struct Door {
     lots: Lots,
-    /// Who was refused or pushed out, and until when it is not let in.
+    /// Rejected or displaced peers, and the time until which each is blocked.
     turned_away: BTreeMap<NodeKey, Duration>,
-    /// Who has the place kept for those that are alone.
+    /// The holder of the slot reserved for isolated peers.
     pub(super) alone: Option<NodeKey>,
-    /// Whether lots decide; a test shows what happens without.
+    /// Whether the lottery is on. A test turns it off to show its effect.
     by_lot: bool,
 }
 
-/// What lots are drawn from.
+/// The secret seed of the lottery.
 struct Lots([u8; 32]);
 
 impl std::fmt::Debug for Lots {
@@ -38,9 +38,9 @@ impl Door {
         Self { lots: Lots(secret), turned_away: BTreeMap::new(), alone: None, by_lot }
     }
 
-    /// The rank of a key in the epoch of this length that `now` is in; the lowest is first.
+    /// Returns the rank of a key in the current epoch of length `stay`. The lowest wins.
     fn rank(&self, peer: &NodeKey, stay: Duration, now: Duration) -> [u8; 32] {
-        // Sites do not change their lots all at once.
+        // Stagger epoch changes across sites.
         let offset = u64::from(self.lots.0[0]) * stay.as_secs() / 256;
         let epoch = (now.as_secs() + offset) / stay.as_secs();
         let mut hash = blake3::Hasher::new_keyed(&self.lots.0);
@@ -48,23 +48,23 @@ impl Door {
         *hash.finalize().as_bytes()
     }
 
-    /// The one with the last rank.
+    /// Returns the key with the worst rank.
     pub(super) fn last(&self, held: impl Iterator<Item = NodeKey>, now: Duration) -> Option<NodeKey> {
         held.max_by_key(|key| self.rank(key, LOTS_STAY, now))
     }
 
-    /// Whether one that asks has a better lot than one that has a place.
+    /// Whether a requesting peer outranks the holder of a slot.
     pub(super) fn precedes(&self, peer: &NodeKey, held: &NodeKey, now: Duration) -> bool {
         self.by_lot && self.rank(peer, LOTS_STAY, now) < self.rank(held, LOTS_STAY, now)
     }
 
-    /// The same of the place for those that are alone, by other lots, drawn anew more often.
+    /// Whether a peer outranks the holder of the slot for isolated peers, whose lottery is redrawn more often.
     pub(super) fn precedes_alone(&self, peer: &NodeKey, held: &NodeKey, now: Duration) -> bool {
-        // Without lots it is taken at its word.
+        // Without the lottery, the peer's claim is trusted.
         !self.by_lot || self.rank(peer, ALONE_STAY, now) < self.rank(held, ALONE_STAY, now)
     }
 
-    /// A peer was refused, or lost its place. One that comes too early does not have to wait longer for that.
+    /// Blocks a rejected or displaced peer. An early retry does not extend the block.
     pub(super) fn turn_away(&mut self, peer: NodeKey, now: Duration) {
         if !self.by_lot || self.is_turned_away(&peer, now) {
             return;
@@ -76,7 +76,7 @@ impl Door {
         self.turned_away.insert(peer, now + TURNED_AWAY);
     }
 
-    /// Whether it had its chance not long ago.
+    /// Whether the peer was rejected or displaced recently.
     pub(super) fn is_turned_away(&self, peer: &NodeKey, now: Duration) -> bool {
         self.turned_away.get(peer).is_some_and(|until| now < *until)
     }

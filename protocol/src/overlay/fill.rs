@@ -1,4 +1,4 @@
-//! Whom this site chooses, and when. State lives in [`Overlay`].
+//! Selection of outbound neighbours. State lives in [`Overlay`].
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ impl Overlay {
         }
     }
 
-    /// Whom to try next; `None` when nothing is wanted or nobody known now.
+    /// Returns the next peer to try. `None` if no slot needs filling or no candidate is known.
     fn candidate(&mut self, tally: &Tally, looks: &mut usize, now: Duration, roster: &dyn Roster) -> Option<NodeKey> {
         let wanted = Kind::ALL.map(|kind| tally.wants(kind.index(), &self.shares));
         let wants_any = tally.wants_any(&self.shares);
@@ -36,10 +36,10 @@ impl Overlay {
             return None;
         }
         self.search.wake(now, roster, &mut self.draw);
-        // What peers name may be chosen with intent: every other one is drawn from the roster alone.
+        // Peers may name candidates maliciously, so every second one is drawn from the roster.
         let by_roster = self.guards.has(Guard::Roster) && self.is_named_before;
         if by_roster {
-            // Once: for a kind that is rare in the roster most draws are in vain.
+            // Try only once: most draws miss a kind that is rare in the roster.
             self.is_named_before = false;
             if let Some(peer) = self.drawn(&wanted, looks, now, roster) {
                 return Some(peer);
@@ -66,11 +66,11 @@ impl Overlay {
                 self.passive.add(key, Entry { kind, is_metered, source: Source::Roster }, &mut self.draw);
             }
         }
-        // Nobody of the kinds that are missing is known to be up: their slots are lent.
+        // No peer of the missing kinds is known to be up, so lend their slots.
         if wants_any && self.search.is_through { self.any(&wanted, looks, now, roster) } else { None }
     }
 
-    /// One of the kinds that are wanted, each as likely as any other.
+    /// Draws a peer of a wanted kind uniformly from the roster.
     fn drawn(&mut self, wanted: &[bool; 4], looks: &mut usize, now: Duration, roster: &dyn Roster) -> Option<NodeKey> {
         for _ in 0..LOOKS_A_TICK / 2 {
             *looks = looks.checked_sub(1)?;
@@ -83,7 +83,7 @@ impl Overlay {
         None
     }
 
-    /// Anybody, of a kind that is wanted where there is one; one that pays for its traffic only when there is nobody else.
+    /// Draws any peer, preferably of a wanted kind. A metered peer is the last resort.
     fn any(&mut self, wanted: &[bool; 4], looks: &mut usize, now: Duration, roster: &dyn Roster) -> Option<NodeKey> {
         let (mut metered, mut other) = (None, None);
         for _ in 0..8.min(*looks) {
@@ -109,8 +109,8 @@ impl Overlay {
         known.or(metered).or_else(|| self.passive.pick(&mut self.draw, |key, _| fits(key)))
     }
 
-    /// Now and then puts another in the place of a neighbour this site chose: parts of the mesh that know only
-    /// themselves find each other, and nobody stays for ever. The old one goes when the new one has said yes.
+    /// Periodically replaces an outbound neighbour, so that partitions of the mesh reconnect and no neighbour stays
+    /// forever. The old one is dropped once the new one has accepted.
     pub(super) fn improve(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
         if now < self.improve_at {
             return;

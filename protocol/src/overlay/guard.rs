@@ -1,19 +1,19 @@
-//! What a site does against neighbours in other hands. No state here; a test leaves one out and shows what it is for.
+//! Safeguards against compromised neighbours. Tests disable each one to show its purpose.
 
 /// One safeguard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Guard {
     /// Slots are reserved by kind, and of each kind for peers this site chose.
     Shares,
-    /// Places for those that ask go by lot, not to who comes first.
+    /// Inbound slots go by lottery, not by arrival order.
     Lots,
-    /// One place is kept for those that are alone.
+    /// One slot is reserved for isolated peers.
     Alone,
-    /// Of those this site tries, every other one is looked for in the roster, not among those that peers named.
+    /// Every second candidate is drawn from the roster, not from those that peers named.
     Roster,
 }
 
-/// Those a site has: all, but in a test.
+/// The enabled safeguards: all of them, except in tests.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Guards {
     left_out: &'static [Guard],

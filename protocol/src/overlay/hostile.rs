@@ -1,4 +1,4 @@
-//! Captured sites, and peers that break the rules.
+//! Tests with compromised sites and peers that violate the protocol.
 
 use super::guard::{Guard, Guards};
 use super::message::{Message, Why};
@@ -18,12 +18,12 @@ struct Attack {
     seed: u8,
 }
 
-/// Sites and minutes, summed over the minutes that were watched.
+/// Counts of harm, summed over the observed minutes.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Harm {
     /// An honest site had no honest neighbour.
     cut_off: usize,
-    /// Minutes in which the honest ones were in parts.
+    /// Minutes in which the honest sites were partitioned.
     in_parts: usize,
     /// An honest site had chosen captured ones only.
     misled: usize,
@@ -36,7 +36,7 @@ impl Attack {
         Self { guards: Guards::without(left_out), ..self }
     }
 
-    /// Lets it go on for a time; in the middle honest ones restart into the crowd.
+    /// Runs the attack for `time`. Halfway through, honest sites restart among the attackers.
     fn settle(&self, time: Duration) -> Town {
         let here = self.captured + self.beside;
         let places = (0..here + self.elsewhere)
@@ -54,7 +54,7 @@ impl Attack {
         town
     }
 
-    /// Honest neighbours, those the site chose, honest ones of these, all.
+    /// Counts a site's neighbours: honest, chosen, honest and chosen, and all.
     fn holds(&self, town: &Town, site: usize) -> (usize, usize, usize, usize) {
         let held = town.neighbours(site);
         let honest = held.iter().filter(|(peer, _)| *peer >= self.captured).count();
@@ -63,7 +63,7 @@ impl Attack {
         (honest, own.len(), good, held.len())
     }
 
-    /// What happens in so many more minutes.
+    /// Runs for more minutes and measures the harm.
     fn watch(&self, town: &mut Town, minutes: usize) -> Harm {
         let mut harm = Harm::default();
         for _ in 0..minutes {
@@ -79,7 +79,7 @@ impl Attack {
         harm
     }
 
-    /// The guards hold.
+    /// Asserts that the attack fails.
     fn fails(&self, settle: Duration, minutes: usize) {
         let mut town = self.settle(settle);
         let harm = self.watch(&mut town, minutes);
@@ -135,7 +135,7 @@ fn without_reserves_they_take_over_all_sites() {
     assert!(harm.cut_off > 150 && harm.in_parts == 2, "{harm:?}");
 }
 
-/// Of the far sites that are dialled first where nobody but captured ones is remembered: honest ones, all.
+/// Counts the far sites dialled first when only captured ones are remembered: honest, and all.
 fn dials_first(guards: Guards) -> (usize, usize) {
     let Attack { captured, beside, elsewhere, .. } = Attack::FULL;
     let places = (0..captured + beside + elsewhere)
@@ -168,7 +168,7 @@ fn every_other_one_that_is_tried_is_one_that_nobody_named() {
     assert!(all >= 200 && honest * 20 <= all, "{honest} of {all}");
 }
 
-/// How many of those that have no place free let in one that has no neighbour.
+/// Counts the full sites that admit a peer without neighbours.
 fn lets_in_the_alone(guards: Guards) -> (usize, usize) {
     let mut town = Town::guarded((0..80).map(|_| place("one")).collect(), 7, guards);
     town.fall(0);
@@ -245,7 +245,7 @@ fn who_answers_late_has_done_nothing_wrong() {
                 *to == peer && matches!(Message::decode(bytes), Some(Message::Shuffle(_)))
             };
             asked += effects.iter().filter(is_question).count();
-            // They are on their way for ten minutes.
+            // They are in transit for ten minutes.
             Vec::new()
         });
     }

@@ -1,4 +1,4 @@
-//! One peer this site is connected with, or about to be. The machine owns its links.
+//! The state of the link to one peer, connected or connecting. The overlay owns its links.
 
 use std::time::Duration;
 
@@ -7,32 +7,32 @@ use super::slots::{Kind, Shares};
 /// A neighbour: both sides agreed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Neighbour {
-    /// What it is to this site.
+    /// The peer's kind relative to this site.
     pub kind: Kind,
-    /// Who wanted it.
+    /// The side that requested the link.
     pub origin: Origin,
-    /// Since when, on the clock of the calls.
+    /// The time it became a neighbour, on the caller's clock.
     pub since: Duration,
 }
 
-/// Who wanted a neighbour, and so whose slots it takes.
+/// The side that requested a link, which determines the slots it uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Origin {
-    /// This site drew it.
+    /// This site chose the peer.
     Chosen,
-    /// It asked.
+    /// The peer requested it.
     Asked,
-    /// This site, for an audience.
+    /// This site requested it for an audience.
     Audience,
-    /// It asked, for an audience, and no ordinary slot was free.
+    /// The peer requested it for an audience, and no ordinary slot was free.
     AskedForAudience,
 }
 
-/// What this site wants of a peer.
+/// The purpose of an outbound request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Aim {
     Slot,
-    /// In place of another of its kind.
+    /// To replace another neighbour of its kind.
     Improve,
     Audience,
 }
@@ -40,9 +40,9 @@ pub(super) enum Aim {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum State {
     Dialling(Aim),
-    /// This site asked and waits.
+    /// This site sent a request and awaits the response.
     Asking(Aim),
-    /// Connected; it has not asked yet, or was refused.
+    /// Connected, but the peer has sent no request yet or was rejected.
     Waiting,
     Neighbour(Neighbour),
 }
@@ -54,7 +54,7 @@ pub(super) struct Link {
     pub(super) state: State,
     pub(super) since: Duration,
     pub(super) budget: Budget,
-    /// Shuffles of this site that are unanswered: an answer may be so late that the next one is on its way.
+    /// The number of unanswered shuffles. A response may arrive after the next shuffle was sent.
     pub(super) shuffles: u32,
 }
 
@@ -70,7 +70,7 @@ impl Link {
         }
     }
 
-    /// What this site wants of a peer that is no neighbour yet.
+    /// The purpose of the pending dial or request, if any.
     pub(super) const fn aim(&self) -> Option<Aim> {
         match self.state {
             State::Dialling(aim) | State::Asking(aim) => Some(aim),
@@ -79,7 +79,7 @@ impl Link {
     }
 }
 
-/// How many messages a peer may still send. Honest ones need about two in a minute.
+/// The message budget of a peer. Honest peers send about two messages a minute.
 #[derive(Debug)]
 pub(super) struct Budget {
     left: u64,
@@ -88,7 +88,7 @@ pub(super) struct Budget {
 
 impl Budget {
     const MOST: u64 = 8;
-    /// One more each so many seconds.
+    /// The seconds it takes to regain one message.
     const EVERY: u64 = 10;
 
     pub(super) fn take(&mut self, now: Duration) -> bool {
@@ -103,19 +103,19 @@ impl Budget {
     }
 }
 
-/// Links counted by what they take, by [`Kind::index`].
+/// Link counts by slot type, indexed by [`Kind::index`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Tally {
     pub(super) own: [usize; 4],
     pub(super) asked: [usize; 4],
-    /// Of this site, for audiences.
+    /// Outbound audience links.
     pub(super) audience: [usize; 4],
-    /// Asked, for audiences.
+    /// Inbound audience links.
     pub(super) asked_audience: usize,
-    /// Not yet neighbours, wanted for a slot.
+    /// Pending links for ordinary slots.
     pub(super) pending: [usize; 4],
     pub(super) pending_audience: usize,
-    /// All dials and questions that are open.
+    /// All pending dials and requests.
     pub(super) open: usize,
 }
 
@@ -142,8 +142,8 @@ impl Tally {
         tally
     }
 
-    /// What links for audiences take of the slots of a kind: what is left beside this site's own choice, no more, so that
-    /// members of one audience never make up all of a site's neighbours.
+    /// Returns the slots of a kind that audience links occupy. They never take the slots reserved for this site's own
+    /// choice, so one audience cannot supply all of a site's neighbours.
     fn lodgers(&self, kind: usize, shares: &Shares) -> usize {
         self.audience[kind].min(shares.plan[kind] - shares.own[kind])
     }
@@ -152,12 +152,12 @@ impl Tally {
         self.own[kind] + self.asked[kind] + self.lodgers(kind, shares)
     }
 
-    /// All that take ordinary slots.
+    /// The number of links in ordinary slots.
     pub(super) fn ordinary(&self, shares: &Shares) -> usize {
         (0..4).map(|kind| self.of_kind(kind, shares)).sum()
     }
 
-    /// Links of this site for audiences that take extra room.
+    /// The number of outbound audience links in extra slots.
     pub(super) fn extra(&self, shares: &Shares) -> usize {
         (0..4).map(|kind| self.audience[kind] - self.lodgers(kind, shares)).sum()
     }

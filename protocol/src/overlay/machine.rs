@@ -19,32 +19,33 @@ use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
 use crate::roster::{Roster, SitePlacement};
 
-/// What the overlay wants done, in order.
+/// An action for the caller to perform, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OverlayEffect {
     /// Connect to this site; [`Overlay::connected`] or [`Overlay::dial_failed`] follows.
     Dial(NodeKey),
-    /// End the connection, or the dial. The other side sees it closed; this side is not told.
+    /// Close the connection or cancel the dial. The peer sees it closed, but the close is not reported back to this
+    /// side.
     Close(NodeKey),
-    /// Give this to the peer, in order.
+    /// Send these bytes to the peer, in order.
     Send(NodeKey, Vec<u8>),
-    /// The peer is a neighbour now, by the word of both.
+    /// The peer became a neighbour, with the agreement of both sides.
     Up(NodeKey),
-    /// The peer is no neighbour any more.
+    /// The peer is no longer a neighbour.
     Down(NodeKey),
-    /// Persist these in place of what was persisted; a restart hands them to [`Overlay::recall`].
+    /// Persist these peers, replacing the previous list. Pass them to [`Overlay::recall`] after a restart.
     Remember(Vec<RememberedPeer>),
-    /// The peer did wrong. It is closed, and left alone for a while.
+    /// The peer violated the protocol. It is disconnected and blocked for a while.
     Failed(NodeKey, Fault),
 }
 
-/// What a peer did wrong.
+/// A protocol violation by a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// Bytes that are no message, or too many.
+    /// A message that is malformed or too long.
     #[error("an unreadable overlay message")]
     Encoding,
-    /// An answer to nothing, or a word only neighbours may say.
+    /// An unsolicited response, or a message that only neighbours may send.
     #[error("an unexpected overlay message")]
     OutOfOrder,
     /// Many times the messages an honest site sends.
@@ -52,14 +53,14 @@ pub enum Fault {
     Flood,
 }
 
-/// Who one site keeps connections with.
+/// The state machine that selects the neighbours of one site.
 #[derive(Debug)]
 pub struct Overlay {
     pub(super) guards: Guards,
     pub(super) plan: Slots,
     pub(super) shares: Shares,
     pub(super) draw: SeededRandom,
-    /// Where this site stands; nothing before the first call and for a site that is not let in.
+    /// This site's placement. `None` before the first call, or if the site is not admitted.
     pub(super) here: Option<SitePlacement>,
     started: bool,
     pub(super) links: BTreeMap<NodeKey, Link>,
@@ -67,7 +68,7 @@ pub struct Overlay {
     pub(super) away: Away,
     pub(super) search: Search,
     pub(super) rate: DialRate,
-    /// Whether the peer tried last was one that others named.
+    /// Whether the last peer tried was named by other peers.
     pub(super) is_named_before: bool,
     recalled: Vec<RememberedPeer>,
     remembered: Vec<RememberedPeer>,
@@ -79,14 +80,14 @@ pub struct Overlay {
     /// Members this site wants links with now, for its audiences.
     pub(super) held: BTreeSet<NodeKey>,
     pub(super) audiences_at: Duration,
-    /// The audience whose turn is first.
+    /// The audience that is served first.
     pub(super) turn: usize,
-    /// The one after, when not all fit, and when.
+    /// The next audience to serve first, and when, if not all fit.
     pub(super) next_turn: Option<(usize, Duration)>,
 }
 
 impl Overlay {
-    /// A site without connections. The seed must be random, secret and used for nothing else.
+    /// Creates an overlay without connections. The seed must be random, secret and used for nothing else.
     #[must_use]
     pub fn new(plan: Slots, seed: [u8; 32]) -> Self {
         Self::guarded(plan, seed, Guards::default())
@@ -123,14 +124,14 @@ impl Overlay {
         }
     }
 
-    /// Takes what was persisted by [`OverlayEffect::Remember`] before a restart. To be called before anything else.
+    /// Restores the peers persisted by [`OverlayEffect::Remember`]. Call it before anything else.
     pub fn recall(&mut self, passive: Vec<RememberedPeer>) {
         self.recalled = passive;
-        // As many as are ever handed out: neighbours stand in front.
+        // The most that are ever persisted. Neighbours come first.
         self.recalled.truncate(2 * MAX_PASSIVE);
     }
 
-    /// Moves time on; to be called about once a second. The first call starts the site.
+    /// Advances time. Call it about once a second. The first call starts the site.
     pub fn tick(&mut self, now: Duration, roster: &dyn Roster) -> Vec<OverlayEffect> {
         let mut effects = Vec::new();
         self.start(now, roster);
@@ -148,7 +149,7 @@ impl Overlay {
         effects
     }
 
-    /// The transport has an authenticated connection with a peer; `initiated` says whether this site began it.
+    /// Handles a new authenticated connection. `initiated` is whether this site dialled.
     pub fn connected(
         &mut self,
         peer: NodeKey,
@@ -176,7 +177,8 @@ impl Overlay {
         let aim = match link.state {
             State::Dialling(aim) | State::Asking(aim) => Some(aim),
             State::Waiting => None,
-            // One connection in place of another: what was said on the first may be lost. Whoever wanted it asks anew.
+            // The connection was replaced, so messages on the old one may be lost. The side that wanted the link
+            // requests it again.
             State::Neighbour(neighbour) => {
                 effects.push(OverlayEffect::Down(peer));
                 match neighbour.origin {
@@ -194,10 +196,10 @@ impl Overlay {
         effects
     }
 
-    /// A dial came to nothing.
+    /// Handles a failed dial.
     pub fn dial_failed(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) -> Vec<OverlayEffect> {
         self.start(now, roster);
-        // The peer may have come by itself meanwhile.
+        // The peer may have connected to this site meanwhile.
         if self.links.get(&peer).is_some_and(|link| matches!(link.state, State::Dialling(_))) {
             self.links.remove(&peer);
             self.rate.failed();
@@ -206,7 +208,7 @@ impl Overlay {
         Vec::new()
     }
 
-    /// A connection ended, by the peer or by the network.
+    /// Handles a connection closed by the peer or the network.
     pub fn closed(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) -> Vec<OverlayEffect> {
         let mut effects = Vec::new();
         self.start(now, roster);
@@ -218,11 +220,11 @@ impl Overlay {
         effects
     }
 
-    /// Takes a message of a peer.
+    /// Handles a message from a peer.
     pub fn receive(&mut self, peer: NodeKey, bytes: &[u8], now: Duration, roster: &dyn Roster) -> Vec<OverlayEffect> {
         let mut effects = Vec::new();
         self.start(now, roster);
-        // From one that was just left, words may still be on their way.
+        // Messages from a peer that was just dropped may still arrive.
         let Some(link) = self.links.get_mut(&peer) else { return effects };
         let taken = if link.budget.take(now) {
             match Message::decode(bytes) {
@@ -241,7 +243,7 @@ impl Overlay {
         effects
     }
 
-    /// Grants or audiences changed: neighbours that would not be let in any more go at once.
+    /// Handles a change of grants or audiences. Neighbours that are no longer admitted are dropped at once.
     pub fn roster_changed(&mut self, now: Duration, roster: &dyn Roster) -> Vec<OverlayEffect> {
         let mut effects = Vec::new();
         self.start(now, roster);
@@ -267,7 +269,7 @@ impl Overlay {
         effects
     }
 
-    /// Those both sides accepted, ascending.
+    /// Returns the neighbours, ascending by key.
     pub fn neighbours(&self) -> impl Iterator<Item = (&NodeKey, &Neighbour)> {
         self.links.iter().filter_map(|(key, link)| Some((key, link.neighbour()?)))
     }
@@ -293,12 +295,13 @@ impl Overlay {
         if self.plan.is_metered { usual.saturating_mul(METERED_SLOWER) } else { usual }
     }
 
-    /// What a peer is to this site, and whether it pays for traffic; `None` when it is not let in, or is this site.
+    /// Returns a peer's kind and whether it is metered. `None` if it is not admitted or is this site.
     pub(super) fn judge(&self, peer: &NodeKey, roster: &dyn Roster) -> Option<(Kind, bool)> {
         judge(self.here.as_ref()?, peer, roster)
     }
 
-    /// Whether this site lacks what one of this kind can mend: any neighbour, or one of another region.
+    /// Whether this site is isolated in a way that a peer of this kind can fix: it has no neighbour, or none in another
+    /// region.
     fn is_alone(&self, kind: Kind) -> bool {
         self.neighbours().all(|(_, held)| kind == Kind::Far && held.kind != Kind::Far)
     }
@@ -312,7 +315,7 @@ impl Overlay {
         self.links.get(peer).is_none_or(|link| matches!(link.state, State::Waiting)) && self.away.may_try(peer, now)
     }
 
-    /// Dials a peer, or asks it where it is connected.
+    /// Dials a peer, or sends the request if it is already connected.
     pub(super) fn approach(
         &mut self,
         peer: NodeKey,
@@ -336,7 +339,7 @@ impl Overlay {
         }
     }
 
-    /// Forgets a link; a neighbour is one to come back to.
+    /// Removes a link. A former neighbour moves to the passive view.
     pub(super) fn drop_link(&mut self, peer: &NodeKey, effects: &mut Vec<OverlayEffect>) -> Option<Link> {
         let link = self.links.remove(peer)?;
         if link.neighbour().is_some() {
@@ -349,14 +352,14 @@ impl Overlay {
         Some(link)
     }
 
-    /// Ends a link.
+    /// Removes a link and closes its connection.
     pub(super) fn leave(&mut self, peer: &NodeKey, effects: &mut Vec<OverlayEffect>) {
         if self.drop_link(peer, effects).is_some() {
             effects.push(OverlayEffect::Close(*peer));
         }
     }
 
-    /// Both sides said so.
+    /// Makes the peer a neighbour, after both sides agreed.
     pub(super) fn accept(&mut self, peer: NodeKey, origin: Origin, now: Duration, effects: &mut Vec<OverlayEffect>) {
         if let Some(link) = self.links.get_mut(&peer) {
             link.state = State::Neighbour(Neighbour { kind: link.kind, origin, since: now });
@@ -375,7 +378,7 @@ impl Overlay {
         self.audiences_at = Duration::ZERO;
     }
 
-    /// Some peers that are up, or were said to be.
+    /// Samples peers that are up or were reported to be.
     pub(super) fn sample(&mut self, count: usize, except: &NodeKey) -> Vec<NodeKey> {
         let mut up: Vec<NodeKey> = self.neighbours().map(|(key, _)| *key).filter(|key| key != except).collect();
         let mut known: Vec<NodeKey> = self
@@ -392,7 +395,7 @@ impl Overlay {
         up
     }
 
-    /// Gives up what takes too long.
+    /// Drops links that timed out.
     fn expire(&mut self, now: Duration, effects: &mut Vec<OverlayEffect>) {
         let late = |link: &Link| match link.state {
             State::Dialling(_) => now > link.since + DIAL_WITHIN,
@@ -410,7 +413,8 @@ impl Overlay {
         }
     }
 
-    /// Of too many that wait, the oldest that was turned away goes, or else the oldest of the kind that has most.
+    /// Evicts a waiting connection when at the limit: the oldest rejected one, or else the oldest of the most common
+    /// kind.
     fn make_room(&mut self, now: Duration, effects: &mut Vec<OverlayEffect>) {
         let waiting = || self.links.iter().filter(|(_, link)| matches!(link.state, State::Waiting));
         if waiting().count() < MAX_WAITING {
@@ -428,7 +432,7 @@ impl Overlay {
         }
     }
 
-    /// Tells a random neighbour of some peers. One that pays for traffic is left in peace when there is another.
+    /// Sends a sample of peers to a random neighbour, preferably not a metered one.
     fn shuffle(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
         if now < self.shuffle_at || roster.count() <= 2 {
             return;
@@ -447,7 +451,7 @@ impl Overlay {
         effects.push(OverlayEffect::Send(with, Message::Shuffle(keys).encode()));
     }
 
-    /// Hands out what is to be persisted, when it changed.
+    /// Emits the peers to persist, if they changed.
     fn remember(&mut self, now: Duration, effects: &mut Vec<OverlayEffect>) {
         let every = if self.links_changed { REMEMBER_EVERY } else { REMEMBER_PASSIVE_EVERY };
         if now < self.remembered_at + every {

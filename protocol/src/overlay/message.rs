@@ -1,4 +1,4 @@
-//! What two sites say to each other about being neighbours. No state here.
+//! The messages of the overlay protocol.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,29 +6,30 @@ use super::{MAX_MESSAGE, MAX_OTHERS, MAX_SHUFFLE};
 use crate::canonical;
 use crate::identity::NodeKey;
 
-/// Why a site asks.
+/// The reason for a neighbour request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Why {
     /// It has a slot to fill.
     Slot,
-    /// The same, and it has no neighbour at all, or none of another region and asks one of another.
+    /// It has a slot to fill and is isolated: it has no neighbour, or it has none in another region and the receiver is
+    /// in one.
     Alone,
-    /// For an audience both are members of. Which one is not said: who asks is known, and what it may see.
+    /// Both are members of an audience. It is not named, since the requester and its permissions are known.
     Audience,
 }
 
 /// A message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Message {
-    /// Let us be neighbours.
+    /// A request to become neighbours.
     Ask(Why),
-    /// We are.
+    /// An acceptance.
     Yes,
-    /// No room; try these.
+    /// A rejection for lack of slots, with other peers to try.
     No(Vec<NodeKey>),
-    /// Some peers I know of; tell me yours.
+    /// A sample of known peers, which requests one in return.
     Shuffle(Vec<NodeKey>),
-    /// The answer.
+    /// The response to a shuffle.
     Shuffled(Vec<NodeKey>),
 }
 
@@ -37,7 +38,7 @@ impl Message {
         canonical::encode(self)
     }
 
-    /// Reads a message; `None` when these bytes are none, or it holds more than it may.
+    /// Decodes a message. Returns `None` if it is malformed or exceeds a limit.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let message: Self = (bytes.len() <= MAX_MESSAGE).then(|| canonical::decode(bytes).ok())??;
         let fits = match &message {

@@ -1,31 +1,31 @@
-//! Who a site keeps connections with.
+//! The overlay: selection of the peers that a site stays connected to.
 //!
-//! After HyParView (Leitão, Pereira, Rodrigues, "HyParView", 2007), adapted: every site knows the whole roster by the
-//! grants, so only who is *up* is learned, by trying, and nobody tells others that a site is gone. [`Overlay`] is the
-//! machine of one site; it says whom to dial, whom to leave, what to send, and who is a neighbour.
+//! Adapted from HyParView (Leitão, Pereira, Rodrigues, "HyParView", 2007). Every site knows the whole roster from the
+//! grants, so it learns only which peers are *up*, by trying them, and failures are never gossiped. [`Overlay`] is the
+//! state machine of one site. It decides which peers to dial and drop, what to send, and which peers are neighbours.
 //!
-//! - A connection becomes a neighbourhood when one side asks and the other says yes. Slots are reserved for each [`Kind`]
-//!   of peer, judged by its grant, and of each kind at least half are for peers this site chose itself. So neither one
-//!   captured node nor many of one kind can take all places of a site. What can't be filled is lent to others, and taken
-//!   back when it can.
-//! - Places for those that ask go by lot: each key has a secret rank at each site, and a better one takes the place of a
-//!   worse one. Who was refused or pushed out has no chance there for [`TURNED_AWAY`]. So the places of honest sites are
-//!   in proportion to how many they are, however often others ask. One place is kept for those that have no neighbour of
-//!   another region, with lots drawn anew each [`ALONE_STAY`]: who has no luck has another chance soon.
-//! - Of those this site tries, every other one is looked for in the roster, not among those that peers named; where a kind
-//!   is so rare there that a few looks do not find one, a named one is tried after all.
-//! - Of each narrow audience a site keeps its successor on the ring of members, and two members in all: what may travel
-//!   between members only reaches all of them. Those that don't fit the slots have extra ones, used in turn.
-//! - Whom to try next is known by the passive view, bounded for each kind and for each peer it was heard from, and by
-//!   walks over the roster. A site that does not answer is away: tried again later and later, by this site, no more.
+//! - Two connected peers become neighbours when one requests it and the other accepts. Slots are reserved for each
+//!   [`Kind`] of peer, determined by its grant, and at least half of each kind's slots are for peers this site chose.
+//!   So neither one compromised node nor many of one kind can take all slots of a site. Unfilled slots are lent to
+//!   other kinds and reclaimed when they can be filled.
+//! - Inbound slots go by lottery: each key has a secret rank at each site, and a better rank displaces a worse one. A
+//!   rejected or displaced peer is blocked there for [`TURNED_AWAY`]. So honest sites get slots in proportion to their
+//!   number, however often others request. One slot is reserved for peers without a neighbour in another region. Its
+//!   lottery is redrawn every [`ALONE_STAY`], so a loser soon gets another chance.
+//! - Every second candidate is drawn from the roster, not from those that peers named. If a few draws find none of a
+//!   rare kind, a named one is tried instead.
+//! - In each narrow audience, a site links to its successor on the ring of members and to two members in total, so that
+//!   member-only data reaches all members. Links that do not fit the ordinary slots take turns in extra ones.
+//! - Candidates come from the passive view, which is bounded per kind and per reporting peer, and from walks over the
+//!   roster. A site that does not respond is away: this site retries it with growing backoff and does nothing else.
 //!
-//! What the transport owes this machine: it authenticates peers; it keeps one connection to a peer, and when both sides
-//! dialled, the one that the lower key began; it calls [`Overlay::connected`] for each connection it settles on (again
-//! when one replaces another: both sides then ask anew), [`Overlay::closed`] for the last one so reported and never for
-//! one that [`OverlayEffect::Close`] named, and answers each [`OverlayEffect::Dial`] with `connected` or `dial_failed`.
-//! Sites that ask each other at once are neighbours without a further word.
+//! The transport must authenticate peers and keep one connection per peer. If both sides dialled, it keeps the one that
+//! the lower key began. It calls [`Overlay::connected`] for each connection it keeps, also when one replaces another
+//! (both sides then request again). It calls [`Overlay::closed`] for the last connection reported, but never for one
+//! named by [`OverlayEffect::Close`]. It answers each [`OverlayEffect::Dial`] with `connected` or `dial_failed`.
+//! Simultaneous requests make two sites neighbours without further messages.
 //!
-//! No I/O, no clock, no randomness here. State lives in [`Overlay`] only.
+//! All state lives in [`Overlay`].
 
 mod answer;
 mod away;
@@ -57,7 +57,7 @@ pub use slots::{Kind, Slots};
 /// Most bytes of a message.
 pub const MAX_MESSAGE: usize = 1024;
 
-/// Most keys of a shuffle that are taken; half as many are sent.
+/// The most keys accepted in a shuffle. Half as many are sent.
 pub const MAX_SHUFFLE: usize = 16;
 
 /// Most keys that come with a refusal.
@@ -72,56 +72,57 @@ pub const MAX_AWAY: usize = 256;
 /// Most connections of peers that have not asked yet, or were refused and are still there.
 pub const MAX_WAITING: usize = 16;
 
-/// Most dials and questions of this site that are open at once.
+/// The most pending outbound dials and requests.
 pub const MAX_PENDING: usize = 6;
 
-/// Entries of the roster looked at in one tick.
+/// The number of roster entries examined in one tick.
 pub const LOOKS_A_TICK: usize = 32;
 
-/// How long a question may stay unanswered, and a peer connected without a question.
+/// The timeout for a response, and for a connected peer to send its request.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// How long a dial may take.
+/// The dial timeout.
 pub const DIAL_WITHIN: Duration = Duration::from_secs(60);
 
-/// A shuffle is begun about this often.
+/// The approximate interval between shuffles.
 pub const SHUFFLE_EVERY: Duration = Duration::from_secs(60);
 
-/// A far or near neighbour is exchanged about this often.
+/// The approximate interval between replacements of a far or near neighbour.
 pub const IMPROVE_EVERY: Duration = Duration::from_secs(5 * 60);
 
-/// A metered site shuffles and improves this many times more seldom.
+/// The factor by which a metered site lengthens its shuffle and replacement intervals.
 pub const METERED_SLOWER: u32 = 10;
 
-/// How long a peer that was refused or pushed out is not let in; it does not ask before.
+/// The time for which a rejected or displaced peer is blocked. It does not request again before then.
 pub const TURNED_AWAY: Duration = Duration::from_secs(10 * 60);
 
-/// Most peers turned away that are remembered.
+/// The most blocked peers tracked.
 pub const MAX_TURNED_AWAY: usize = 256;
 
-/// How long the lots of those that ask for places are the same.
+/// The length of a lottery epoch for inbound slots.
 pub const LOTS_STAY: Duration = Duration::from_secs(60 * 60);
 
-/// The same of the place for those without a neighbour, or without one of another region.
+/// The length of a lottery epoch for the slot reserved for peers with no neighbour, or none in another region.
 pub const ALONE_STAY: Duration = Duration::from_secs(10 * 60);
 
-/// How long a link for an audience is kept before another audience has its turn.
+/// The time an audience link is kept before another audience gets its turn.
 pub const AUDIENCE_STAY: Duration = Duration::from_secs(60);
 
-/// For how long a member of an audience is visited before another is.
+/// The length of a visit to one member of an audience.
 pub const AUDIENCE_VISIT: Duration = Duration::from_secs(3 * 60);
 
-/// How often links for audiences are looked over when nothing has happened.
+/// The interval between checks of audience links when nothing has changed.
 pub const AUDIENCE_EVERY: Duration = Duration::from_secs(10);
 
-/// How soon a change of neighbours is handed out to be persisted, at the soonest.
+/// The minimum interval between persisting changes of neighbours.
 pub const REMEMBER_EVERY: Duration = Duration::from_secs(60);
 
-/// The same of a change in the passive view alone, which changes all the time: flash wears out.
+/// The minimum interval between persisting changes of only the passive view. It changes constantly, and flash wears
+/// out.
 pub const REMEMBER_PASSIVE_EVERY: Duration = Duration::from_secs(10 * 60);
 
-/// How soon a peer that was silent is tried again by a site without neighbours, whose own line may have been down.
+/// The retry delay for a silent peer at a site without neighbours, whose own uplink may have been down.
 pub const ALONE_RETRY: Duration = Duration::from_secs(60);
 
-/// The longest time a peer that failed is left alone; the draw makes it up to half as long again.
+/// The longest backoff for a failed peer. Jitter adds up to half.
 pub const MAX_BACKOFF: Duration = Duration::from_secs(10 * 60);

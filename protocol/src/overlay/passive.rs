@@ -1,5 +1,5 @@
-//! Whom to try when a neighbour is lost. [`Passive`] owns the view: bounded, in parts for each kind so that no kind
-//! crowds others out, and of each part at most a quarter heard from any one peer.
+//! The passive view: the peers to try when a neighbour is lost. [`Passive`] is bounded per kind, so that no kind crowds
+//! out others. At most a quarter of each kind's entries come from any one peer.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,11 @@ use super::slots::Kind;
 use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
 
-/// Room for each kind, by [`Kind::index`].
+/// The capacity for each kind, indexed by [`Kind::index`].
 const ROOM: [usize; 4] = [10, 8, 24, 18];
 const _: () = assert!(ROOM[0] + ROOM[1] + ROOM[2] + ROOM[3] == MAX_PASSIVE);
 
-/// A peer that was a neighbour or was heard of, to be tried after a restart.
+/// A former neighbour or reported peer, to be tried after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RememberedPeer {
     /// The peer.
@@ -23,7 +23,7 @@ pub struct RememberedPeer {
     pub met: bool,
 }
 
-/// How a peer came into the view.
+/// The way a peer entered the view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
     /// It was a neighbour.
@@ -53,7 +53,7 @@ impl Passive {
         Self { entries: BTreeMap::new(), is_guarded }
     }
 
-    /// Takes a peer in. One met pushes out one that was not, one heard of never one that was met.
+    /// Adds a peer. A former neighbour evicts other entries, but a reported peer never evicts a former neighbour.
     pub(super) fn add(&mut self, key: NodeKey, entry: Entry, draw: &mut SeededRandom) {
         if let Some(held) = self.entries.get_mut(&key) {
             if held.source == Source::Roster || entry.source == Source::Met {
@@ -76,7 +76,7 @@ impl Passive {
             Source::Met | Source::Roster => Vec::new(),
         };
         let out = if self.is_guarded && from_same.len() >= room / 4 {
-            // What this peer named before gives way, nothing else.
+            // Evict only entries that this peer reported earlier.
             if !matches!(entry.source, Source::Heard(_)) && alike.len() < room { None } else { Some(from_same) }
         } else if alike.len() < room {
             None
@@ -103,21 +103,21 @@ impl Passive {
         self.entries.remove(key);
     }
 
-    /// A peer did not answer so many times: one that was only heard of is forgotten at once.
+    /// Records that a peer failed to respond `times` times. A peer that was never a neighbour is removed at once.
     pub(super) fn failed(&mut self, key: &NodeKey, times: u32) {
         if self.entries.get(key).is_some_and(|entry| entry.source != Source::Met || times > 8) {
             self.entries.remove(key);
         }
     }
 
-    /// One of those wanted, at random.
+    /// Picks a random peer that satisfies `wanted`.
     pub(super) fn pick(&self, draw: &mut SeededRandom, wanted: impl Fn(&NodeKey, &Entry) -> bool) -> Option<NodeKey> {
         let fit: Vec<NodeKey> =
             self.entries.iter().filter(|(key, entry)| wanted(key, entry)).map(|(key, _)| *key).collect();
         draw.one(&fit).copied()
     }
 
-    /// Judges all anew; `None` lets one go.
+    /// Reclassifies all entries, and removes those for which `judge` returns `None`.
     pub(super) fn rejudge(&mut self, judge: impl Fn(&NodeKey) -> Option<(Kind, bool)>) {
         self.entries.retain(|key, entry| {
             judge(key).is_some_and(|(kind, is_metered)| {

@@ -1,4 +1,5 @@
-//! Links for narrow audiences: what only members may hold must find its way among members. State lives in [`Overlay`].
+//! Links for narrow audiences, which connect the members so that member-only data can reach them all. State lives in
+//! [`Overlay`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -59,7 +60,7 @@ impl Overlay {
             if is_free && self.tally().open < MAX_PENDING && self.rate.is_ready(now) {
                 self.approach(*key, Aim::Audience, now, roster, effects);
                 if !self.links.contains_key(key) {
-                    // A member that is not let in.
+                    // A member that is not admitted.
                     self.is_silent(*key, now);
                 }
             }
@@ -70,7 +71,7 @@ impl Overlay {
         }
     }
 
-    /// The next member that can be reached, and another where nobody else of the audience is a neighbour.
+    /// Returns the next reachable member, and a second one if no other member is a neighbour.
     fn needs(&self, audience: &Audience, me: NodeKey, now: Duration) -> Vec<NodeKey> {
         let members = &audience.members;
         let after = members.partition_point(|member| *member <= me);
@@ -94,8 +95,8 @@ impl Overlay {
         [*next].into_iter().chain(own.or_else(|| ring.next().copied())).collect()
     }
 
-    /// A third member, another in each period: a ring is cut in two by two members that hand nothing on, and who keeps
-    /// visiting others finds out what was held back.
+    /// Returns a third member, a different one in each period. Two members that forward nothing would split the ring,
+    /// and visits to others recover what they withheld.
     fn visit(&self, audience: &Audience, me: NodeKey, now: Duration) -> Option<NodeKey> {
         let every = if self.plan.is_metered { AUDIENCE_VISIT * 3 } else { AUDIENCE_VISIT };
         let period = now.as_secs() / every.as_secs();

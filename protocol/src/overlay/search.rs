@@ -1,4 +1,4 @@
-//! A walk over the roster in an order nobody else can foresee, each site once. [`Search`] owns where it stands.
+//! A walk that visits each site of the roster once, in an order others cannot predict. [`Search`] owns the position.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
 use crate::roster::Roster;
 
-/// A walk begins again so long after one that did not find all that was wanted, doubling up to [`MOST_GAP`].
+/// The delay before repeating a walk that left slots unfilled. It doubles up to [`MOST_GAP`].
 const FIRST_GAP: Duration = Duration::from_secs(30);
 const MOST_GAP: Duration = Duration::from_secs(5 * 60);
 
@@ -28,12 +28,12 @@ impl Search {
         Self { count: 0, at: 0, step: 1, left: 0, again: Duration::ZERO, gap: FIRST_GAP, is_through: false }
     }
 
-    /// The roster is another.
+    /// Resets the walk after a roster change.
     pub(super) const fn reset(&mut self) {
         *self = Self::new();
     }
 
-    /// Something is wanted: begins a walk when the last one is long enough ago.
+    /// Starts a walk if the delay since the last one has passed.
     pub(super) fn wake(&mut self, now: Duration, roster: &dyn Roster, draw: &mut SeededRandom) {
         if self.left > 0 || now < self.again {
             return;
@@ -42,7 +42,7 @@ impl Search {
         self.left = self.count;
         self.at = draw.below(self.count);
         self.step = 1;
-        // A step without a common divisor reaches every site; most are such.
+        // A step coprime to the count reaches every site, and most steps are coprime.
         for _ in 0..16 {
             let step = 1 + draw.below(self.count);
             if divisor(step, self.count) == 1 {

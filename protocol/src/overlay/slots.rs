@@ -1,8 +1,8 @@
-//! Kinds of peers, and how many of each a site keeps. [`Slots`] is the caller's plan, [`Shares`] what follows from it.
+//! Kinds of peers and the number of slots for each. [`Slots`] is the caller's plan, and [`Shares`] is derived from it.
 
 use crate::roster::SitePlacement;
 
-/// What a peer is to this site, by the places both were granted.
+/// A peer's relation to this site, from the placements in both grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// Behind the same uplink.
@@ -19,7 +19,7 @@ impl Kind {
     /// All kinds, in the order in which their slots are filled.
     pub const ALL: [Self; 4] = [Self::Lan, Self::Authority, Self::Far, Self::Near];
 
-    /// What a peer at `there` is to a site at `here`.
+    /// Returns the kind of a peer at `there` for a site at `here`.
     #[must_use]
     pub fn of(here: &SitePlacement, there: &SitePlacement) -> Self {
         if here.uplink.is_some() && here.uplink == there.uplink {
@@ -38,7 +38,7 @@ impl Kind {
     }
 }
 
-/// How many neighbours of each kind a site plans for.
+/// The planned number of neighbours of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slots {
     /// Behind the same uplink.
@@ -49,34 +49,34 @@ pub struct Slots {
     pub far: u8,
     /// Authorities.
     pub authority: u8,
-    /// Most links beyond these for narrow audiences; half of them may be taken by members that ask.
+    /// The most extra links for narrow audiences. Half of them may be inbound.
     pub audience: u8,
-    /// Keeps to the plan strictly and speaks seldom, because traffic is paid by the byte.
+    /// Whether to keep strictly to the plan and send rarely, because traffic is paid by the byte.
     pub is_metered: bool,
 }
 
 impl Slots {
-    /// Eight, and up to twelve when others ask.
+    /// The default plan: eight neighbours, and up to twelve with inbound requests.
     #[must_use]
     pub const fn usual() -> Self {
         Self { lan: 2, near: 2, far: 3, authority: 1, audience: 16, is_metered: false }
     }
 
-    /// Three, never more but for audiences.
+    /// The metered plan: three neighbours, exceeded only for audiences.
     #[must_use]
     pub const fn metered() -> Self {
         Self { lan: 1, near: 1, far: 1, authority: 0, audience: 4, is_metered: true }
     }
 }
 
-/// The plan by kind: whose slots are whose.
+/// The slot reservations for each kind.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Shares {
     /// Slots of each kind.
     pub(super) plan: [usize; 4],
     /// Of these, for peers this site chose.
     pub(super) own: [usize; 4],
-    /// Kept for peers of the kind that ask, against those of other kinds.
+    /// The slots reserved for inbound peers of the kind, which other kinds cannot take.
     pub(super) asked: [usize; 4],
     /// All slots.
     pub(super) total: usize,
@@ -84,7 +84,7 @@ pub(super) struct Shares {
     pub(super) most: usize,
     /// Most links for audiences beyond those.
     pub(super) audience: usize,
-    /// Whether `own` and `asked` stand; a test shows what happens without.
+    /// Whether `own` and `asked` are enforced. A test turns this off to show its effect.
     pub(super) is_guarded: bool,
 }
 
@@ -103,7 +103,7 @@ impl Shares {
         let most = if slots.is_metered { total } else { total + total / 2 };
         let mut own = plan.map(|count: usize| count.div_ceil(2));
         let mut asked = plan.map(|count| count / 2);
-        // Where only one slot is planned it is this site's own; the room beyond the plan lets one in all the same.
+        // A single planned slot is this site's own. The spare slots beyond the plan still admit one inbound peer.
         for kind in Kind::ALL.map(Kind::index) {
             let reserved: usize = own.iter().chain(&asked).sum();
             if plan[kind] > 0 && asked[kind] == 0 && reserved < most {
@@ -116,7 +116,7 @@ impl Shares {
         Self { plan, own, asked, total, most, audience: usize::from(slots.audience), is_guarded }
     }
 
-    /// How many this site chooses itself at the least, of whatever kind.
+    /// The minimum number of neighbours that this site chooses itself, of all kinds.
     pub(super) fn all_own(&self) -> usize {
         self.own.iter().sum()
     }

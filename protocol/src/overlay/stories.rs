@@ -1,4 +1,4 @@
-//! Towns that grow, churn, are cut in two, and idle.
+//! Scenario tests of networks that grow, churn, partition and idle.
 
 use super::link::Tally;
 use super::town::*;
@@ -24,7 +24,7 @@ fn all_sites_reach_the_planned_degree_and_none_exceeds_its_bound() {
         for site in town.honest() {
             let held = town.neighbours(site);
             let own = held.iter().filter(|(_, held)| held.origin == Origin::Chosen).count();
-            // One may have been pushed out just now by a better lot.
+            // One may just have been displaced by a better rank.
             short += usize::from(own < 5);
             assert!(own >= 4, "{site} chose {own} of {}", held.len());
             let tally = town.overlay(site).tally();

@@ -1,5 +1,5 @@
-//! A town of sites under a virtual clock: dials, messages with delay, lost connections, sites that go and come, cut
-//! regions, captured sites.
+//! A simulated network under a virtual clock: dials, delayed messages, lost connections, churn, partitioned regions and
+//! captured sites.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::roster::{Audience, Roster, SitePlacement};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 
-/// What all know of each other.
+/// The roster that all sites share.
 #[derive(Default)]
 pub(super) struct Book {
     pub(super) keys: Vec<NodeKey>,
@@ -25,7 +25,7 @@ pub(super) struct Book {
     pub(super) audiences: Vec<Vec<Audience>>,
 }
 
-/// The book as one site reads it.
+/// One site's view of the roster.
 pub(super) struct View<'a>(pub(super) &'a Book, pub(super) usize);
 
 impl Roster for View<'_> {
@@ -57,7 +57,7 @@ impl Roster for View<'_> {
 
 pub(super) enum Actor {
     Honest(Box<Overlay>),
-    /// Asks everybody each second, says yes to everything, and knows nobody but its own.
+    /// Sends a request to everyone each second, accepts everything, and names only other captured sites.
     Captured,
     Down,
 }
@@ -81,7 +81,7 @@ pub(super) struct Town {
     pub(super) faults: Vec<(usize, usize, Fault)>,
     /// Regions that can't reach others.
     pub(super) cut: BTreeSet<Arc<str>>,
-    /// One connection in so many is lost in a second; none when zero.
+    /// One in `loss` connections is dropped each second. Zero disables this.
     pub(super) loss: usize,
     queue: BTreeMap<(Duration, u64), Event>,
     connections: BTreeMap<(usize, usize), u64>,
@@ -200,7 +200,7 @@ impl Town {
         self.queue.insert((self.now + after, self.count), event);
     }
 
-    /// One way, always the same between two.
+    /// The one-way delay, constant for each pair.
     fn delay(&self, a: usize, b: usize) -> Duration {
         Duration::from_millis(5 + (a * b + a + b) as u64 % 120)
     }
@@ -236,7 +236,7 @@ impl Town {
         }
     }
 
-    /// Calls a site's machine and carries out what it says.
+    /// Calls a site's overlay and performs its effects.
     pub(super) fn with(
         &mut self,
         site: usize,
@@ -330,7 +330,7 @@ impl Town {
                 }
             }
             Event::Closed { site, peer } => {
-                // One that came after is not meant.
+                // Ignore the event if a newer connection exists.
                 if !self.connections.contains_key(&(site.min(peer), site.max(peer))) {
                     let key = self.book.keys[peer];
                     self.with(site, |overlay, now, roster| overlay.closed(key, now, roster));
@@ -353,7 +353,7 @@ impl Town {
         gang
     }
 
-    /// What a captured site does each second. It speaks just as seldom as not to be shut out for a flood.
+    /// Runs a captured site for one second. It stays just under the flood limit.
     fn pester(&mut self, site: usize) {
         for peer in 0..self.actors.len() {
             if !self.is_up(peer) {
@@ -368,14 +368,15 @@ impl Town {
         }
     }
 
-    /// Connects, asks, and mostly goes when refused; without a delay, as there are millions of these in a story.
+    /// Connects, sends a request, and usually leaves when rejected. There is no delay, since a test does this millions
+    /// of times.
     fn knock(&mut self, site: usize, peer: usize) {
         let key = self.book.keys[site];
         let why = if self.draw.below(2) == 0 { Why::Alone } else { Why::Slot };
         let goes = self.draw.below(16) > 0;
         let Actor::Honest(overlay) = &mut self.actors[peer] else { return };
         if goes && overlay.door.is_turned_away(&key, self.now) {
-            // It would be refused unheard, and nothing changed.
+            // It would be rejected outright, and nothing would change.
             return;
         }
         let roster = View(&self.book, peer);
@@ -402,7 +403,7 @@ impl Town {
     }
 }
 
-/// How many parts these sites fall into, by neighbourhoods among themselves that both sides hold.
+/// Counts the connected components of these sites, using only links among them that both sides hold.
 pub(super) fn parts(town: &Town, sites: &[usize]) -> usize {
     let sites: BTreeSet<usize> = sites.iter().copied().collect();
     let links: BTreeMap<usize, Vec<usize>> =
@@ -423,7 +424,8 @@ pub(super) fn parts(town: &Town, sites: &[usize]) -> usize {
     parts
 }
 
-/// Regions of so many sites each, with an authority in the first two, and pairs behind one uplink.
+/// Builds `count` regions of `each` sites, with an authority in the first two regions, and small groups behind one
+/// uplink.
 pub(super) fn regions(count: usize, each: usize) -> Vec<SitePlacement> {
     (0..count * each)
         .map(|n| {

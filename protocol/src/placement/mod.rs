@@ -1,6 +1,6 @@
-//! Which images belong at which sites: a function of the policies, the roster, the records of images and the time.
+//! Placement of images at sites, as a function of the policies, the roster, the image records and the time.
 //!
-//! Every site computes its own part and negotiates nothing. A [`PlacementRule`] is a parsed policy; a
+//! Every site computes its own part and negotiates nothing. A [`PlacementRule`] is a parsed policy. A
 //! [`ProjectPlacement`] joins the rules of one project with the sites that may hold it.
 
 mod order;

@@ -1,4 +1,4 @@
-//! The order of a repository's images by age, and the count of the first so many.
+//! Ordering of a repository's images by age, and selection of the latest ones.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -8,8 +8,8 @@ use super::versions::highest_tag;
 use crate::{Digest, Timestamp};
 
 impl PlacedImage {
-    /// Orders from old to new, alike at all sites. Copies that have no time of their own share one, so equal times are
-    /// ordered by the numbers in the tags.
+    /// Orders from old to new, identically at all sites. Copies without a time of their own share one, so ties are
+    /// broken by the numbers in the tags.
     #[must_use]
     pub fn cmp_age(&self, other: &Self) -> Ordering {
         let by_time = self.first_pushed.cmp(&other.first_pushed);
@@ -17,10 +17,10 @@ impl PlacedImage {
     }
 }
 
-/// The positions of the `count` images among `selected` with the latest `time`.
+/// Returns the positions of the `count` images among `selected` with the latest `time`.
 ///
-/// A child of a selected index takes no place in the count, and is chosen with its index. A child that is later than the
-/// last counted image is chosen too, with an index of its own: without one, it would take a place in the next count.
+/// A child of a selected index is not counted, and is chosen with its index. A child that is later than the last
+/// counted image is also chosen, together with one of its indexes. Without one, it would be counted the next time.
 pub(crate) fn latest(
     images: &[PlacedImage],
     mut selected: Vec<usize>,

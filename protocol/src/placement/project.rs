@@ -12,7 +12,8 @@ use crate::identity::NodeKey;
 pub struct Residency<'a>(Vec<&'a PlacementRule>);
 
 impl<'a> Residency<'a> {
-    /// That of a repository, named without its project, under the rules of that project and of the mesh.
+    /// Returns the residency of a repository, named without its project, under the rules of that project and of the
+    /// mesh.
     #[must_use]
     pub fn of(project: &str, path: &str, rules: impl IntoIterator<Item = &'a PlacementRule>) -> Self {
         let applies = |rule: &&PlacementRule| {
@@ -21,7 +22,7 @@ impl<'a> Residency<'a> {
         Self(rules.into_iter().filter(applies).collect())
     }
 
-    /// A rule that keeps the bytes out of a region; `None`: they may be there.
+    /// Returns a rule that keeps the bytes out of a region, or `None` if they are allowed there.
     #[must_use]
     pub fn forbidding(&self, region: &str) -> Option<&'a PlacementRule> {
         self.0.iter().copied().find(|rule| !rule.policy().allowed_regions.contains(region))
@@ -34,8 +35,8 @@ impl<'a> Residency<'a> {
     }
 }
 
-/// A rule wants an image at a site. If the rule [depends on pulls](PlacementRule::depends_on_pulls), that site has the
-/// last word.
+/// The assignment of an image to a site by a rule. If the rule [depends on pulls](PlacementRule::depends_on_pulls),
+/// that site makes the final decision.
 #[derive(Clone, Copy, Debug)]
 pub struct Assignment<'a> {
     /// The index of the image among those that were given.
@@ -48,7 +49,7 @@ pub struct Assignment<'a> {
     pub rank: Option<CopyRank>,
 }
 
-/// What one rule says of one image at one site.
+/// The decision of one rule for one image at one site.
 #[derive(Clone, Copy, Debug)]
 pub enum PlacementDecision<'a> {
     /// The image belongs there; with `min_copies`, by this rank.
@@ -76,7 +77,7 @@ struct Targets<'a> {
     regions: BTreeMap<&'a str, Vec<RankedSite<'a>>>,
 }
 
-/// See the module. All methods take the images of one repository, named without its project.
+/// The placement of one project. All methods take the images of one repository, named without its project.
 #[derive(Debug)]
 pub struct ProjectPlacement<'a> {
     project: &'a str,
@@ -108,7 +109,7 @@ impl<'a> ProjectPlacement<'a> {
         self.targets.iter().map(|targets| targets.rule).filter(move |rule| rule.covers_repository(path))
     }
 
-    /// Where the bytes of a repository may be.
+    /// Returns the regions in which a repository's bytes are allowed.
     #[must_use]
     pub fn residency(&self, path: &str) -> Residency<'a> {
         Residency::of(self.project, path, self.targets.iter().map(|targets| targets.rule))
@@ -124,7 +125,7 @@ impl<'a> ProjectPlacement<'a> {
         pruning.filter(|_| self.rules_of(path).all(PlacementRule::is_active))
     }
 
-    /// What belongs at one site. An image has an assignment for each rule that wants it.
+    /// Returns the assignments of one site. An image has one for each rule that wants it.
     #[must_use]
     pub fn at_site(&self, site: &NodeKey, path: &str, images: &[PlacedImage], now: Timestamp) -> Vec<Assignment<'a>> {
         let mut found = Vec::new();
@@ -136,7 +137,7 @@ impl<'a> ProjectPlacement<'a> {
         found
     }
 
-    /// What each rule says of the image with this index at one site.
+    /// Returns each rule's decision for the image with this index at one site.
     #[must_use]
     pub fn explain(
         &self,
@@ -155,7 +156,7 @@ impl<'a> ProjectPlacement<'a> {
         found
     }
 
-    /// Calls `each` with what belongs at any site.
+    /// Calls `each` with the assignments of all sites.
     pub fn everywhere(&self, path: &str, images: &[PlacedImage], now: Timestamp, mut each: impl FnMut(Assignment<'a>)) {
         let residency = self.residency(path);
         for Targets { rule, regions } in &self.targets {
@@ -177,7 +178,7 @@ impl<'a> ProjectPlacement<'a> {
         }
     }
 
-    /// The index under which `decide` tells a decision that holds for all images.
+    /// The index with which `decide` reports a decision that applies to all images.
     const ALL_IMAGES: usize = usize::MAX;
 
     fn site(&self, key: &NodeKey) -> Option<&RankedSite<'a>> {

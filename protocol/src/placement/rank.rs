@@ -1,24 +1,24 @@
-//! The order in which the sites of a region take an image: rendezvous hashing.
+//! Rendezvous hashing, which ranks the sites of a region for an image.
 //!
-//! A score depends on one site and one digest alone. So a site that joins takes images only for itself, and one that
-//! leaves hands on only its own. All versions in a mesh must rank alike: these functions never change.
+//! A score depends only on one site and one digest. So a joining site only takes over images, and a leaving site gives
+//! up only its own. All versions in a mesh must rank identically: these functions must never change.
 
 use super::PlacedSite;
 use crate::Digest;
 
-/// Where a site stands for one image among the selected sites of its region.
+/// A site's rank for one image among the selected sites of its region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyRank {
-    /// Its place, from 1.
+    /// Its position, from 1.
     pub position: usize,
     /// The number of sites.
     pub of: usize,
-    /// How many sites before it are absent.
+    /// The number of absent sites that rank before it.
     pub absent_before: usize,
 }
 
 impl CopyRank {
-    /// Whether the site holds one of so many copies, for itself or for an absent site.
+    /// Whether the site holds one of the `copies`, for itself or for an absent site.
     pub(super) const fn holds(self, copies: usize) -> bool {
         self.position - self.absent_before <= copies
     }
@@ -59,7 +59,7 @@ impl<'a> RankedSite<'a> {
     }
 }
 
-/// The sites of a region that hold so many copies of an image, the best first.
+/// Returns the sites of a region that hold the `copies` of an image, best first.
 pub(super) fn holders<'a>(
     region: &[RankedSite<'a>],
     digest: &Digest,

@@ -21,7 +21,7 @@ pub struct PlacedImage {
     pub labels: Vec<String>,
     /// The media type of its manifest, and its artifact type.
     pub types: Vec<String>,
-    /// When it was last pushed, tagged or copied into this repository, by its records.
+    /// The time it was last pushed, tagged or copied into this repository, according to its records.
     pub pushed: Timestamp,
     /// The time that gives its age: `pushed`, or for a copy the earlier time that came with it.
     pub first_pushed: Timestamp,
@@ -34,7 +34,7 @@ pub struct PlacedImage {
 pub enum ImageMismatch {
     /// It has no tag.
     Untagged,
-    /// None of its tags meets the patterns and the range of versions.
+    /// None of its tags matches the patterns and the version range.
     Tags,
     /// It lacks a label.
     Labels,
@@ -65,7 +65,7 @@ pub struct PlacementRule {
     sites: Vec<SiteTerms>,
 }
 
-/// No patterns match everything.
+/// An empty set of patterns matches everything.
 fn meets(patterns: &BTreeSet<String>, text: &str) -> bool {
     patterns.is_empty() || patterns.iter().any(|pattern| matches(pattern, text))
 }
@@ -76,7 +76,7 @@ const fn is_within(seconds: u64, then: Timestamp, now: Timestamp) -> bool {
 }
 
 impl PlacementRule {
-    /// Parses a policy that somebody entered.
+    /// Parses a policy that a user entered.
     pub fn parse(policy: &PlacementPolicy) -> Result<Self, PolicySyntaxError> {
         let versions = Some(&policy.versions).filter(|range| !range.is_empty());
         let versions =

@@ -14,7 +14,7 @@ pub struct PlacedSite {
     pub name: String,
     /// The labels of its grant.
     pub labels: BTreeMap<String, String>,
-    /// Whether it has been away so long that other sites stand in for it. This only ever adds copies, so sites need
+    /// Whether it has been away long enough that other sites stand in for it. This only ever adds copies, so sites need
     /// not agree on it.
     pub absent: bool,
 }

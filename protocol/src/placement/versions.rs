@@ -1,4 +1,4 @@
-//! Ranges of versions as people write them, and tags read as versions.
+//! Version ranges, and the parsing of tags as versions.
 
 use std::cmp::Ordering;
 
@@ -11,7 +11,7 @@ pub(crate) struct VersionRange(Vec<Alternative>);
 /// Comparisons, all of which a version must meet.
 #[derive(Clone, Debug)]
 struct Alternative {
-    /// Those with a whole release: the outcomes that pass, and its numbers. Only these look at a fourth number.
+    /// Comparisons with a full release version: the passing outcomes and its numbers. Only these use a fourth number.
     bounds: Vec<(&'static [Ordering], [u64; 4])>,
     others: VersionReq,
 }
@@ -79,7 +79,7 @@ fn outcomes(operator: &str) -> Option<&'static [Ordering]> {
     })
 }
 
-/// Up to four numbers between dots, filled with zeros, and how many were given.
+/// Parses up to four dot-separated numbers, padded with zeros. Also returns how many were given.
 fn numbers_of(text: &str) -> Option<([u64; 4], usize)> {
     let (mut numbers, mut given) = ([0; 4], 0);
     for part in text.split('.') {
@@ -113,7 +113,8 @@ fn version_of(tag: &str) -> Option<ParsedVersion> {
     Some(ParsedVersion { numbers, semantic })
 }
 
-/// Whether a person would take a tag for a release although `*` does not contain it: `1.2.3-alpine`, `app-1.2`, `20260115`.
+/// Whether a tag looks like a release although the range `*` does not contain it: `1.2.3-alpine`, `app-1.2`,
+/// `20260115`.
 pub(crate) fn resembles_release(tag: &str) -> bool {
     let is_dotted = |three: &[u8]| matches!(three, [b'0'..=b'9', b'.', b'0'..=b'9']);
     let is_numeric = tag.bytes().all(|byte| byte.is_ascii_digit() || b"-_".contains(&byte));

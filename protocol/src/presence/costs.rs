@@ -1,16 +1,16 @@
-//! What a site receives: counted, among few and among many, each with at most six neighbours of its region that are not
-//! metered.
+//! Measurement of the presence traffic that a site receives, in small and large groups. Each site has at most six
+//! unmetered neighbours in its region.
 
 use super::group::*;
 
-/// Bytes a second each site received: mean and most, of the ordinary and of the metered.
+/// Returns the bytes per second that a site received: mean and maximum, for ordinary and for metered sites.
 fn measure(count: usize, metered_each: usize, rounds: u64) -> ([f64; 2], [f64; 2]) {
     let is_metered = |n: usize| metered_each > 0 && n % metered_each == 1;
     let places: Vec<(&str, bool)> = (0..count).map(|n| ("r", is_metered(n))).collect();
     let mut group = Group::new(&places);
     group.step = secs(if count > 100 { 10 } else { 1 });
     for site in &mut group.sites {
-        // Whoever checks a signature a million times learns nothing about bytes.
+        // Skip signature checks, which do not affect the byte counts.
         site.believes_anyone = true;
     }
     let ordinary: Vec<usize> = (0..count).filter(|n| !is_metered(*n)).collect();
@@ -20,22 +20,22 @@ fn measure(count: usize, metered_each: usize, rounds: u64) -> ([f64; 2], [f64; 2
             group.link(metered, ordinary[(metered * 7 + k * 13) % ordinary.len()]);
         }
     }
-    // Nobody asks for all: what that costs comes once in a life.
+    // No site requests all statuses. That cost occurs once per process life.
     group.sites.iter_mut().for_each(|site| site.wants.0 = 0);
     (0..count).for_each(|site| group.publish(site, fields(site as u64)));
-    // All speak once, at the start.
+    // Every site publishes once, at the start.
     group.run(secs(600));
     let first = group.received.clone();
     let period = group.sites[0].period().as_secs_f64();
     group.received.fill(0);
     let from = group.now;
     for round in 0..rounds {
-        // Everything changes noticeably all the time: the worst there is.
+        // The worst case: every status changes significantly all the time.
         (0..count).for_each(|site| group.publish(site, fields(site as u64 + 1000 * (round + 1))));
         group.run(secs(60));
     }
     let time = (group.now - from).as_secs_f64();
-    // In a time too short for a second round it is summaries that are counted, and the first round is added.
+    // A run too short for a second round counts only summaries, so add the first round.
     let rate = |n: usize| {
         let first = if time < period { first[n] as f64 / (period * 0.95) } else { 0.0 };
         group.received[n] as f64 / time + first
@@ -86,7 +86,7 @@ fn a_hundred_sites_that_come_and_go_all_the_time_stay_within_the_budget() {
     group.received.fill(0);
     for minute in 0..60 {
         for site in (0..100).filter(|site| site % 10 == minute % 10) {
-            // Nobody is away: each is found again by its next word.
+            // No site is away: its next status marks it as present again.
             let neighbours = group.links[site].clone();
             for other in &neighbours {
                 group.unlink(site, *other);

@@ -45,7 +45,7 @@ pub(super) fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
 }
 
-/// A day on which all clocks of the tests stand at their start.
+/// The start time of all test clocks.
 pub(super) const DAY: Timestamp = Timestamp(1_790_000_000_000);
 
 pub(super) fn fields(blobs: u64) -> PresenceFields {
@@ -61,7 +61,7 @@ pub(super) fn fields(blobs: u64) -> PresenceFields {
     }
 }
 
-/// Sites, who is linked to whom, and what is on its way.
+/// The sites, their links and the messages in transit.
 pub(super) struct Group {
     pub(super) sites: Vec<Presence>,
     pub(super) members: Members,
@@ -72,12 +72,12 @@ pub(super) struct Group {
     pub(super) now: Duration,
     pub(super) received: Vec<u64>,
     pub(super) faults: Vec<(usize, NodeKey, Fault)>,
-    /// Of a thousand messages so many are lost.
+    /// The message loss rate per thousand.
     pub(super) loss: usize,
     pub(super) step: Duration,
     flying: Vec<(usize, usize, Vec<u8>)>,
     luck: SeededRandom,
-    /// What was sent, when wanted: from, to, bytes.
+    /// The log of sent messages, if enabled: sender, receiver and message.
     pub(super) sent: Option<Vec<(usize, usize, Message)>>,
 }
 
@@ -88,7 +88,7 @@ pub(super) fn secret(number: usize) -> NodeSecret {
 }
 
 impl Group {
-    /// Sites at these places (region, metered).
+    /// Creates sites with these placements (region, metered).
     pub(super) fn new(places: &[(&str, bool)]) -> Self {
         let keys: Vec<NodeKey> = (0..places.len()).map(|n| secret(n).key()).collect();
         let place = |(region, is_metered): &(&str, bool)| SitePlacement {
@@ -141,7 +141,7 @@ impl Group {
         }
     }
 
-    /// A ring among these, and chords up to so many links each.
+    /// Links these sites in a ring, and adds chords up to `degree` links each.
     pub(super) fn weave(&mut self, among: &[usize], degree: usize) {
         for (at, site) in among.iter().enumerate() {
             self.link(*site, among[(at + 1) % among.len()]);
@@ -169,7 +169,7 @@ impl Group {
         }
     }
 
-    /// The same by accident: neighbours find that it can't be reached.
+    /// Disconnects a site by accident, so that its neighbours find it unreachable.
     pub(super) fn lose(&mut self, site: usize) {
         let neighbours = self.links[site].clone();
         self.sleep(site);
@@ -178,7 +178,7 @@ impl Group {
         }
     }
 
-    /// How many of the others take a site for lost.
+    /// Counts the other sites that consider a site lost.
     pub(super) fn who_miss(&self, site: usize) -> usize {
         let others = (0..self.sites.len()).filter(|other| *other != site);
         others.filter(|other| self.sites[*other].is_lost(&self.keys[site])).count()

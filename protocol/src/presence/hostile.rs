@@ -1,4 +1,4 @@
-//! Neighbours that lie, and bytes from anywhere.
+//! Tests with lying neighbours and arbitrary bytes.
 
 use proptest::prelude::*;
 
@@ -6,7 +6,7 @@ use super::group::*;
 use super::*;
 use crate::signed::SignedStatement;
 
-/// Three of a region in a row, the middle one hostile: the test speaks for it.
+/// Builds a chain of three sites in one region. The test plays the hostile one in the middle.
 fn row() -> Group {
     let mut group = Group::new(&[("r", false), ("r", false), ("r", false), ("far", false)]);
     group.link(0, 1);
@@ -114,7 +114,7 @@ fn who_signs_without_end_is_not_amplified() {
     let mut group = row();
     group.sent = Some(Vec::new());
     for seq in 100..700 {
-        // The hostile one is site 2 now: it speaks for itself, to the site in the middle.
+        // Site 2 is now the hostile one. It sends its own status to the middle site.
         let bytes = Message { statuses: vec![status(&group, 2, seq, 2)], summary: vec![], wants: false }.encode();
         let roster = group.roster(1);
         let effects = group.sites[1].receive(group.keys[2], &bytes, group.now, &roster);

@@ -1,4 +1,4 @@
-//! What is known of one site: its own word, kept apart from what others say of it.
+//! The presence state of one site. Its own statements are kept apart from the reports of others.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use super::status::{Ills, PresenceStatus};
 use crate::identity::NodeKey;
 use crate::signed::SignedStatement;
 
-/// Most tellers between this site's teller and the source: across regions few are needed, and what goes round longer is
-/// of no use.
+/// The most hops between the reporting neighbour and the source. Few are needed across regions, and a report that
+/// travels further is useless.
 pub const MAX_DEPTH: u8 = 6;
 
-/// A past moment: how old it was when this site learned of it.
+/// A past moment, stored as its age when this site learned of it.
 #[derive(Clone, Copy, Debug)]
 struct Moment {
     learned: Duration,
@@ -33,36 +33,36 @@ struct Told {
     depth: u8,
 }
 
-/// What another site says of a site.
+/// An unverified report about a site from another site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hearsay {
-    /// How long ago the site was seen, by this account.
+    /// The reported time since the site was seen.
     pub ago: Duration,
-    /// Who told this site. Not who saw it: only the last teller is sure.
+    /// The neighbour that sent the report. It may not be the observer: only the last hop is known.
     pub by: NodeKey,
-    /// What ailed it, by this account.
+    /// The site's reported problems.
     pub ills: Ills,
 }
 
-/// How it is known that a site was there.
+/// The kind of evidence that a site was online.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum How {
-    /// It spoke to this site over its own connection.
+    /// It contacted this site over its own connection.
     FirstHand,
-    /// Its signature came through others.
+    /// Its signed status was relayed by others.
     Signed,
-    /// This site says so.
+    /// The given site reported it.
     Hearsay(NodeKey),
 }
 
-/// When a site was seen, by each kind of evidence there is.
+/// The time since a site was seen, for each kind of evidence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SiteSightings {
-    /// How long ago it spoke to this site.
+    /// The time since it contacted this site.
     pub first_hand: Option<Duration>,
-    /// How long ago it signed the newest status that came through others.
+    /// The time since it signed its newest relayed status.
     pub signed: Option<Duration>,
-    /// What is said of it.
+    /// The report from another site.
     pub hearsay: Option<Hearsay>,
 }
 
@@ -73,7 +73,7 @@ impl SiteSightings {
         self.first_hand.into_iter().chain(self.signed).min()
     }
 
-    /// The latest of all, and how it is known: what needs less trust wins when it is no older.
+    /// Returns the latest evidence and its kind. In a tie, the kind that needs less trust wins.
     #[must_use]
     pub fn latest(&self) -> Option<(Duration, How)> {
         let first_hand = self.first_hand.map(|ago| (ago, How::FirstHand));
@@ -83,16 +83,16 @@ impl SiteSightings {
     }
 }
 
-/// A site that can't be reached any more.
+/// The state of an unreachable site.
 #[derive(Clone, Copy, Debug)]
 struct Lost {
-    /// Since when, as far as this site knows.
+    /// The time since which it is known to be lost.
     since: Duration,
-    /// Who says so; `None`: this site found out by itself.
+    /// The reporting site. `None` if this site detected the loss itself.
     by: Option<NodeKey>,
 }
 
-/// What is known of one site.
+/// The presence state of one site.
 #[derive(Debug, Default)]
 pub(super) struct Known {
     status: Option<Box<SignedStatement<PresenceStatus>>>,
@@ -100,11 +100,11 @@ pub(super) struct Known {
     signed: Option<Moment>,
     told: Option<Told>,
     lost: Option<Lost>,
-    /// From when on its newest status may be handed on: a site that says too much is not amplified.
+    /// The earliest time to relay its newest status, so that a site that sends too often is not amplified.
     pub(super) relay_from: Option<Duration>,
-    /// When something new was last learned.
+    /// The time of the last change.
     pub(super) changed: Duration,
-    /// It is of another region: what it signs is for its neighbours alone.
+    /// Whether it is in another region, so that its statuses are not relayed.
     pub(super) is_beyond: bool,
 }
 
@@ -113,14 +113,14 @@ impl Known {
         self.status.as_deref()
     }
 
-    /// It is there; whether it was lost until now.
+    /// Records direct contact. Returns whether the site was lost until now.
     pub(super) fn spoke(&mut self, now: Duration) -> bool {
         self.first_hand = Some(Moment { learned: now, age: Duration::ZERO });
         self.changed = now;
         self.lost.take().is_some()
     }
 
-    /// It can't be reached any more, as `by` says or this site found out; whether that is news.
+    /// Marks the site as lost, as reported by `by` or detected locally. Returns whether it was not lost before.
     pub(super) fn is_gone(&mut self, by: Option<NodeKey>, now: Duration) -> bool {
         let is_news = self.lost.is_none();
         if is_news || by.is_none() {
@@ -130,33 +130,33 @@ impl Known {
         is_news
     }
 
-    /// Whether it is lost, by anybody's word.
+    /// Whether the site is lost, according to any source.
     pub(super) const fn is_lost(&self) -> bool {
         self.lost.is_some()
     }
 
-    /// Whether it is lost, and nobody had to tell this site.
+    /// Whether this site detected the loss itself.
     pub(super) fn is_lost_to_us(&self) -> bool {
         self.lost.is_some_and(|lost| lost.by.is_none())
     }
 
-    /// Takes a status that is newer than the one held; `age` is how old it is already. Whether the site was lost until now.
+    /// Stores a newer status that is already `age` old. Returns whether the site was lost until now.
     pub(super) fn signs(&mut self, status: SignedStatement<PresenceStatus>, now: Duration, age: Duration) -> bool {
         self.status = Some(Box::new(status));
-        // A newer statement is later than an older one, whatever a clock says between the two.
+        // A newer status is later than an older one, whatever the clock did in between.
         let age = self.signed.map_or(age, |at| age.min(at.ago(now)));
         self.signed = Some(Moment { learned: now, age });
         self.changed = now;
         self.lost.take().is_some()
     }
 
-    /// Takes hearsay; whether the site is lost by it and was not, or the other way round.
+    /// Stores a report. Returns whether it changed the site from present to lost, or back.
     pub(super) fn told(&mut self, entry: &Entry, by: NodeKey, now: Duration) -> bool {
         self.hears(entry, by, now);
         if entry.ills.has(Ills::LOST) {
             return self.is_gone(Some(by), now);
         }
-        // Who said that it is lost takes it back, or somebody saw it since.
+        // The reporter of the loss retracts it, or the site was seen since.
         let is_back = |lost: &mut Lost| lost.by == Some(by) || entry.ago() < now.saturating_sub(lost.since);
         let is_found = self.lost.take_if(is_back).is_some();
         self.changed = if is_found { now } else { self.changed };
@@ -167,7 +167,7 @@ impl Known {
         let at = Moment { learned: now, age: entry.ago() };
         let is_better = self.told.is_none_or(|old| {
             let (old_ago, new_ago) = (old.at.ago(now), at.ago(now));
-            // The coarse age must not let an account that is further from the source win by rounding.
+            // Rounding of the age must not favour a report that is further from the source.
             old.by == by
                 || new_ago < old_ago.saturating_sub(UNIT)
                 || (new_ago <= old_ago + UNIT && entry.depth < old.depth)
@@ -187,7 +187,7 @@ impl Known {
         }
     }
 
-    /// What to tell others of it, in a word, unless it is told by `to` itself.
+    /// Returns the summary entry to send to `to`. A report that came from `to` is not used.
     pub(super) fn entry(&self, site: NodeKey, to: NodeKey, now: Duration) -> Option<Entry> {
         let told = self.told.filter(|told| told.by != to && told.depth < MAX_DEPTH);
         let proven = self.seen(now).proven();

@@ -1,4 +1,4 @@
-//! What a neighbour is told, and when.
+//! The content and timing of presence messages to a neighbour.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -13,33 +13,34 @@ use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
 use crate::roster::{Roster, SitePlacement};
 
-/// How many neighbours a site that has just come asks for all statuses of the region.
+/// The number of neighbours that a newly connected site asks for all statuses of the region.
 pub(super) const WANTS: u8 = 3;
 
-/// In a region of up to so many sites it asks while any status is missing; in a larger one while half of them are.
+/// The largest region in which a site requests statuses while any is missing. In a larger one, it does so while half
+/// are missing.
 const SMALL_REGION: usize = 64;
 
-/// Between two such questions, and between two answers to the same neighbour.
+/// The interval between two such requests. `ANSWER_AFTER` is the interval between responses to one neighbour.
 const WANT_AFTER: Duration = Duration::from_secs(60);
 const ANSWER_AFTER: Duration = Duration::from_secs(600);
 
-/// Bytes of an entry of a summary, at most.
+/// The largest size of a summary entry, in bytes.
 const ENTRY: usize = 37;
 
-/// How many more entries are looked at than a summary has room for: most have nothing new when little happens.
+/// The number of sites examined per summary entry. Most are unchanged when little happens.
 const LOOK: usize = 4;
 
-/// Each so many times a summary goes round all sites, also those without news are told again: messages get lost.
+/// The number of summary rounds after which unchanged sites are sent again, since messages get lost.
 const WHOLE_ROUNDS: u32 = 8;
 
-/// What goes over a link.
+/// The data that a link carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Goes {
     /// All statuses of the region, both ways.
     Statuses,
-    /// Within the region, to or from a metered site: of each end its own status, when that end is metered.
+    /// Within the region, to or from a metered site: only the metered end's own status.
     Own { here: bool },
-    /// Beyond the region; of each end its own status, too.
+    /// Across regions: summaries, and each end's own status.
     Summaries,
 }
 
@@ -47,30 +48,31 @@ enum Goes {
 #[derive(Debug)]
 pub(super) struct Link {
     goes: Goes,
-    /// Statuses to hand on. Each version enters once, so it is sent once.
+    /// Statuses to relay. Each version is queued once, so it is sent once.
     pub(super) pending: BTreeSet<NodeKey>,
-    /// Sites that were lost, found again or first heard of since this neighbour was told.
+    /// Sites that were lost, recovered or discovered since the last message to this neighbour.
     pub(super) news: BTreeSet<NodeKey>,
-    /// How many more sites may be introduced to it. That leaves half of a summary's room for news of losses.
+    /// The number of sites that may still be introduced to it. This leaves half of a summary for losses.
     introductions: usize,
-    /// Somebody says that this neighbour is lost.
+    /// Whether another site reports this neighbour as lost.
     pub(super) is_doubted: bool,
-    /// It has not been told yet how this site is doing.
+    /// Whether it has not been sent this site's status yet.
     is_new: bool,
     next_batch: Duration,
     next_summary: Duration,
-    /// Entries of a summary, those of news since the last one among them.
+    /// The most entries in a summary, counting the news sent since the last one.
     limit: usize,
-    /// How many of these went as news.
+    /// The number of these already sent as news.
     told: usize,
     /// The site the last summary ended with.
     cursor: Option<NodeKey>,
-    /// When this round over all sites began, and what is new since: when the one before began.
+    /// The number of the current round over all sites, and the start of the previous one, after which changes count as
+    /// new.
     round: (u32, Duration),
     since: Duration,
-    /// From when on this neighbour's wish for all statuses is granted.
+    /// The earliest time to serve this neighbour's request for all statuses.
     grants_from: Duration,
-    /// This site's wish goes with the next message.
+    /// Whether the next message requests all statuses.
     wants: bool,
 }
 
@@ -104,7 +106,7 @@ impl Link {
             is_doubted: false,
             is_new: true,
             told: 0,
-            // Neighbours are served one after the other: what one of them has told meanwhile need not be told to it.
+            // Stagger the neighbours: a status that one sends meanwhile need not be sent to it.
             next_batch: now + draw.up_to(plan.batch),
             next_summary: now + draw.up_to(plan.summary),
             limit,
@@ -175,7 +177,7 @@ impl Link {
         entries
     }
 
-    /// Who was lost or found since the neighbour was told, as far as there is room.
+    /// Takes the entries of sites lost or recovered since the last message, up to the limit.
     fn take_news(&mut self, known: &BTreeMap<NodeKey, Known>, peer: NodeKey, now: Duration) -> Vec<Entry> {
         let mut entries = Vec::new();
         if std::mem::take(&mut self.is_doubted) {
@@ -192,7 +194,7 @@ impl Link {
 }
 
 impl Presence {
-    /// Tells some neighbours of a running site without waiting for the next summary, unless they get its statuses.
+    /// Announces a running site to some neighbours before the next summary, unless they receive its statuses.
     pub(super) fn introduce(&mut self, site: NodeKey, is_for: impl Fn(&NodeKey) -> bool, roster: &dyn Roster) {
         let (Some(here), Some(there)) = (roster.place(&self.me), roster.place(&site)) else { return };
         // A site that was cut off has lost all others, and must not spread that when it returns.
@@ -208,14 +210,14 @@ impl Presence {
         }
     }
 
-    /// What is due to a neighbour.
+    /// Builds the message that is due for a neighbour.
     pub(super) fn serve(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) -> Option<Message> {
         let plan = self.plan;
         let link = self.links.get_mut(&peer)?;
         if now < link.next() {
             return None;
         }
-        // A link is there: the transport says when it is not.
+        // A link counts as alive until the transport reports otherwise.
         let place = roster.place(&peer)?;
         self.known.entry(peer).or_default().spoke(now);
         let news = link.take_news(&self.known, peer, now);
@@ -227,7 +229,7 @@ impl Presence {
                 roster.place(site).is_some_and(|other| other.region == place.region && !other.is_metered)
             };
             let statuses_go = link.takes_statuses();
-            // What is flooded anyway is not said again.
+            // Leave out sites whose statuses are flooded anyway.
             let is_told = |site: &NodeKey| !statuses_go || !speaks_here(site);
             message.summary = link.summary(&self.known, is_told, peer, now);
             link.next_summary = now + plan.summary - plan.summary / 20 + self.draw.up_to(plan.summary / 10);
@@ -240,7 +242,8 @@ impl Presence {
             for site in std::mem::take(&mut link.pending) {
                 match self.known.get(&site) {
                     Some(about)
-                        // The last word of who was lost goes first, or it would seem to be back when that comes.
+                        // Send a lost site's last status first, or its late arrival would make the site seem to be
+                        // back.
                         if about.relay_from.is_some_and(|from| from > now) && !about.is_lost()
                             || message.statuses.len() >= MAX_STATUSES =>
                     {
@@ -248,7 +251,7 @@ impl Presence {
                     }
                     Some(about) => {
                         let status = about.status().cloned();
-                        // Beyond the region it takes the room of entries.
+                        // Across regions, a status counts against the summary's entry limit.
                         let beyond = status.iter().filter(|_| link.goes == Goes::Summaries);
                         link.told += beyond.map(|status| canonical::encode(status).len()).sum::<usize>() / ENTRY;
                         message.statuses.extend(status);
@@ -262,7 +265,8 @@ impl Presence {
         (!is_empty).then_some(message)
     }
 
-    /// Asks one more neighbour for all statuses while too few are here: a site without one counts as offline.
+    /// Requests all statuses from one more neighbour while too few are known. A site without a status counts as
+    /// offline.
     pub(super) fn want_when_due(&mut self, now: Duration) {
         let (left, from) = self.wants;
         let speakers = self.census.speakers();
@@ -280,7 +284,7 @@ impl Presence {
         }
     }
 
-    /// The neighbour has just come and asks for all statuses.
+    /// Serves a new neighbour's request for all statuses.
     pub(super) fn grant_wish(&mut self, peer: &NodeKey, now: Duration) {
         let Some(link) = self.links.get_mut(peer) else { return };
         if link.takes_statuses() && now >= link.grants_from {

@@ -1,4 +1,4 @@
-//! What two sites say to each other about who is there.
+//! The messages of the presence protocol.
 
 use std::time::Duration;
 
@@ -11,16 +11,16 @@ use crate::canonical;
 use crate::identity::NodeKey;
 use crate::signed::SignedStatement;
 
-/// What a peer did that no site of ours does.
+/// A protocol violation by a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// A message longer than [`MAX_MESSAGE`].
     #[error("the message is too long")]
     TooLong,
-    /// Bytes that are no message.
+    /// Bytes that do not decode as a message.
     #[error("not a presence message")]
     Encoding,
-    /// More entries than a message may have, fields too long for a status, an order that is none.
+    /// Too many entries, oversized status fields, or an invalid order.
     #[error("the message exceeds its limits")]
     Bounds,
     /// A status that the site it names did not sign.
@@ -33,22 +33,23 @@ pub enum Fault {
 pub struct Message {
     /// Statuses, each as its site signed it.
     pub statuses: Vec<SignedStatement<PresenceStatus>>,
-    /// What the sender has heard of others, ascending by key.
+    /// The sender's reports about other sites, ascending by key.
     pub summary: Vec<Entry>,
-    /// The sender has just come and asks for all statuses of the region.
+    /// Whether the sender has just connected and requests all statuses of the region.
     pub wants: bool,
 }
 
-/// Hearsay about a site.
+/// An unverified report about a site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// The site.
     pub site: NodeKey,
-    /// How long ago it was seen, in units of [`UNIT`], rounded up: passing it on never makes a site younger.
+    /// The time since it was seen, in units of [`UNIT`]. Rounded up, so that relaying never makes a sighting more
+    /// recent.
     pub age: u16,
-    /// What ailed it.
+    /// The site's problems.
     pub ills: Ills,
-    /// How many tellers stand between the sender and one that had it from the site itself.
+    /// The number of hops between the sender and a site with direct evidence.
     pub depth: u8,
 }
 
@@ -63,13 +64,13 @@ impl Entry {
 }
 
 impl Message {
-    /// The one encoding.
+    /// Returns the canonical encoding.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         canonical::encode(self)
     }
 
-    /// Reads a message; signatures are not judged here.
+    /// Decodes a message without verifying signatures.
     ///
     /// # Errors
     /// Every [`Fault`] but [`Fault::Signature`].

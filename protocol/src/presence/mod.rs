@@ -1,20 +1,20 @@
-//! Who is there, and how each site is doing: soft state, never records.
+//! Presence: the liveness and health of each site. This is soft state, never records.
 //!
-//! Each site signs a [`PresenceStatus`] about itself from time to time. Statuses are flooded within a region, and told
-//! to neighbours beyond it; further, and from and to sites whose traffic is paid by the byte, go summaries: a site,
-//! roughly when it was seen, what ails it. They are hearsay: kept apart from what a site has signed or said to this
-//! one, and marked with who told it. A site that is not seen is away. Nobody declares it dead: what is kept is when it
-//! was last there.
+//! Each site periodically signs a [`PresenceStatus`] about itself. Statuses are flooded within a region and sent to
+//! direct neighbours outside it. Further away, and to and from metered sites, summaries are sent instead: a site,
+//! roughly when it was seen, and its problems. Summaries are unverified, so they are stored apart from signed or
+//! first-hand evidence and marked with their sender. A site that is not seen is away. It is never declared dead: only
+//! the time it was last seen is kept.
 //!
-//! - A site whose links ended, and which can't be reached, is told of at once ([`Presence::lost`]), and when it is back;
-//!   within the budget of the summaries. A site that hears so of itself signs a new status, which settles it.
-//! - Within the same budget, a new neighbour is told at once of the running sites, and all neighbours of a new site.
-//! - What a site receives stays under [`PresencePlan::budget`] bytes a second, whatever the size of its region: the
-//!   period of the statuses grows with the number of sites ([`Presence::period`]).
-//! - All that is kept is bounded by the roster: what concerns others is dropped.
+//! - A site whose links ended and which is unreachable is reported at once ([`Presence::lost`]), and again when it is
+//!   back, within the summary budget. A site that is reported lost refutes it by signing a new status.
+//! - Within the same budget, the running sites are announced at once to a new neighbour, and a new site to all
+//!   neighbours.
+//! - A site receives less than [`PresencePlan::budget`] bytes a second, whatever the size of its region: the status
+//!   period grows with the number of sites ([`Presence::period`]).
+//! - State is bounded by the roster. Data about other sites is dropped.
 //!
-//! No I/O, no clock, no randomness here. State lives in [`Presence`] only; after a restart it is empty, and a new life
-//! begins.
+//! All state lives in [`Presence`]. After a restart it is empty, and a new process life begins.
 
 mod known;
 mod link;
@@ -72,32 +72,32 @@ pub const MAX_ADDRESS: usize = 64;
 /// Most neighbours at a time; the overlay keeps far fewer.
 pub const MAX_LINKS: usize = 256;
 
-/// How exactly a summary says when a site was seen.
+/// The resolution of ages in a summary.
 pub const UNIT: Duration = Duration::from_secs(600);
 
-/// How far a site's clock may be behind before what it signs counts as old when it comes through others.
+/// The tolerated clock lag of a site before its relayed statuses count as old.
 pub const SKEW: Duration = Duration::from_secs(600);
 
-/// How many later lives a site hears of, each newer than the last it took up, until it is sure that another machine speaks
-/// under its key: one is its own, from before its clock was set back.
+/// The number of successively later lives of itself that a site must see to conclude that another machine uses its key.
+/// One such life may be its own, from before its clock was set back.
 pub const RIVALS: u32 = 2;
 
-/// For how long it stays sure without hearing of another.
+/// The time for which that conclusion holds after the last such life was seen.
 pub const RIVALS_TIME: Duration = Duration::from_secs(3600);
 
-/// After how many periods without proof a site is not fresh.
+/// The number of periods without proof after which a site is not fresh.
 pub const FRESH_PERIODS: u32 = 3;
 
-/// What the machine wants done.
+/// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PresenceEffect {
-    /// Give this to the neighbour.
+    /// Send these bytes to the neighbour.
     Send(NodeKey, Vec<u8>),
-    /// The neighbour did wrong.
+    /// The neighbour violated the protocol.
     Failed(NodeKey, Fault),
 }
 
-/// What is known of who is there.
+/// The state machine that tracks the presence of each site.
 #[derive(Debug)]
 pub struct Presence {
     secret: NodeSecret,
@@ -105,28 +105,29 @@ pub struct Presence {
     plan: PresencePlan,
     draw: SeededRandom,
     life: Option<ProcessLife>,
-    /// How many lives later than its own this site heard of, and when it did last.
+    /// The number of later lives of this site that were seen, and the time of the last.
     rivals: (u32, Duration),
     seq: u64,
-    /// Somebody says that this site is lost: its next word is due earlier.
+    /// Whether this site is reported as lost, which makes its next status due earlier.
     is_said_lost: bool,
-    /// What the caller told last, and when, by both clocks.
+    /// The fields last published, and the time by both clocks.
     told: Option<(PresenceFields, Duration, Timestamp)>,
-    /// When this site signed last, and when it will do so next with nothing new.
+    /// The time of the last signed status, and of the next one if nothing changes.
     signed: Option<(Duration, Duration)>,
     known: BTreeMap<NodeKey, Known>,
     links: BTreeMap<NodeKey, Link>,
     census: Census,
-    /// How often, and from when on, this site may still ask for all statuses.
+    /// The remaining requests for all statuses, and the earliest time of the next.
     wants: (u8, Duration),
     next_work: Duration,
-    /// Signatures are not judged: to show what they are for, and to count bytes among many sites.
+    /// Skips signature checks, to test their effect and to count bytes in large groups.
     #[cfg(test)]
     pub(crate) believes_anyone: bool,
 }
 
 impl Presence {
-    /// A site that knows of nobody. The seed must be random and used for nothing else: the life's number is drawn of it.
+    /// Creates an empty state. The seed must be random and used for nothing else: the number of the process life is
+    /// drawn from it.
     #[must_use]
     pub fn new(secret: NodeSecret, plan: PresencePlan, seed: [u8; 32]) -> Self {
         let (me, draw) = (secret.key(), SeededRandom::new(seed));
@@ -151,11 +152,11 @@ impl Presence {
         }
     }
 
-    /// Tells how the site is doing; call it as often as you like, and at least once a day for the wall clock's sake. What
-    /// is said to others follows at a [`Presence::tick`], as the period allows.
+    /// Updates this site's status fields. Call it at any rate, and at least once a day to keep the wall clock current.
+    /// Peers are updated at a [`Presence::tick`], as the period allows.
     ///
     /// # Errors
-    /// [`TooLong`]: the fields don't fit, and what was told before stands.
+    /// [`TooLong`] if the fields do not fit. The previous fields are kept.
     pub fn publish(&mut self, fields: PresenceFields, now: Duration, wall: Timestamp) -> Result<(), TooLong> {
         if !fields.fit() {
             return Err(TooLong);
@@ -167,14 +168,14 @@ impl Presence {
         Ok(())
     }
 
-    /// A neighbour is linked.
+    /// Adds a connected neighbour.
     pub fn up(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) {
         let (Some(here), Some(there)) = (roster.place(&self.me), roster.place(&peer)) else { return };
         if peer == self.me || self.links.len() >= MAX_LINKS {
             return;
         }
         if self.links.is_empty() {
-            // After a sleep, too: much may have been said meanwhile.
+            // Also after a sleep, since many statuses may have been missed.
             self.wants.0 = link::WANTS;
         }
         let is_first_contact = !self.known.contains_key(&peer);
@@ -192,12 +193,12 @@ impl Presence {
         }
     }
 
-    /// A neighbour is gone. When it was last there is kept.
+    /// Removes a neighbour, but keeps the time it was last seen.
     pub fn down(&mut self, peer: &NodeKey) {
         self.links.remove(peer);
     }
 
-    /// A site can't be reached any more: its link ended, and another could not be made. Others are told.
+    /// Marks a site as unreachable after its link ended and reconnecting failed, and notifies the neighbours.
     pub fn lost(&mut self, site: &NodeKey, now: Duration) {
         if self.links.contains_key(site) {
             return;
@@ -207,21 +208,21 @@ impl Presence {
         }
     }
 
-    /// Whether a site can't be reached any more, as this site found out or was told. Who only sleeps is not seen, and is lost
-    /// as well.
+    /// Whether a site is unreachable, as detected locally or reported. A site that only sleeps is not seen and also
+    /// counts as lost.
     #[must_use]
     pub fn is_lost(&self, site: &NodeKey) -> bool {
         !self.links.contains_key(site) && self.known.get(site).is_some_and(Known::is_lost)
     }
 
-    /// A neighbour is there.
+    /// Records direct contact with a neighbour.
     fn hears(&mut self, peer: NodeKey, now: Duration) {
         if self.known.entry(peer).or_default().spoke(now) {
             self.spread(peer, None);
         }
     }
 
-    /// Neighbours are told soon whether this site is lost: all but itself, and who said it.
+    /// Queues the news that `site` was lost or recovered for all neighbours except the site itself and the reporter.
     fn spread(&mut self, site: NodeKey, by: Option<NodeKey>) {
         for (peer, link) in &mut self.links {
             if *peer != site && Some(*peer) != by {
@@ -230,7 +231,7 @@ impl Presence {
         }
     }
 
-    /// Whatever is due. Call it every few seconds; more often does no harm and costs little.
+    /// Runs the work that is due. Call it every few seconds. More frequent calls are harmless and cost little.
     pub fn tick(&mut self, now: Duration, roster: &dyn Roster) -> Vec<PresenceEffect> {
         let mut effects = Vec::new();
         if now < self.next_work {
@@ -256,13 +257,13 @@ impl Presence {
         effects
     }
 
-    /// What a site said of itself last, as far as this site heard.
+    /// Returns the latest status received from a site.
     #[must_use]
     pub fn status(&self, site: &NodeKey) -> Option<&PresenceStatus> {
         Some(&self.known.get(site)?.status()?.said)
     }
 
-    /// When a site was last seen, and by what evidence; `None`: never, as far as this site heard.
+    /// Returns when a site was last seen, by kind of evidence. `None` if no sighting is known.
     #[must_use]
     pub fn seen(&self, site: &NodeKey, now: Duration) -> Option<SiteSightings> {
         let mut seen = self.known.get(site)?.seen(now);
@@ -272,8 +273,8 @@ impl Presence {
         seen.latest().map(|_| seen)
     }
 
-    /// Whether there is recent proof that a site is there, and this site did not find it lost since. Hearsay is none, either
-    /// way.
+    /// Whether there is recent proof that a site is online, and this site has not found it lost since. Unverified
+    /// reports count neither way.
     #[must_use]
     pub fn is_fresh(&self, site: &NodeKey, now: Duration) -> bool {
         if !self.links.contains_key(site) && self.known.get(site).is_some_and(Known::is_lost_to_us) {
@@ -283,30 +284,30 @@ impl Presence {
         proven.is_some_and(|ago| ago <= self.period() * FRESH_PERIODS)
     }
 
-    /// Whether another machine speaks under the key of this site: a copy of its disk was started.
+    /// Whether another machine uses this site's key, because a copy of its disk was started.
     #[must_use]
     pub fn is_doubled(&self, now: Duration) -> bool {
         let (lives, last) = self.rivals;
         lives >= RIVALS && now.saturating_sub(last) < RIVALS_TIME
     }
 
-    /// Every site something is known of, ascending.
+    /// Returns all known sites, ascending.
     pub fn sites(&self) -> impl Iterator<Item = &NodeKey> {
         self.known.keys()
     }
 
-    /// How often a site of this region speaks when nothing changes.
+    /// The interval between statuses of a site in this region when nothing changes.
     #[must_use]
     pub fn period(&self) -> Duration {
         self.plan.slow.max(self.census.floor(&self.plan))
     }
 
-    /// The wall clock, as far as it was told.
+    /// The wall clock, extrapolated from the last published time.
     fn wall(&self, now: Duration) -> Option<Timestamp> {
         self.told.as_ref().map(|(_, at, wall)| wall.plus(now.saturating_sub(*at)))
     }
 
-    /// Signs a status when one is due; whether it did.
+    /// Signs a status if one is due. Returns whether it did.
     fn sign_when_due(&mut self, now: Duration, is_metered: bool) -> bool {
         let (Some((fields, _, _)), Some(life), Some(wall)) = (&self.told, self.life, self.wall(now)) else {
             return false;
@@ -332,13 +333,13 @@ impl Presence {
             own.signs(status, now, Duration::ZERO);
             own.spoke(now);
             let slow = if is_metered { self.plan.metered } else { self.plan.slow }.max(floor);
-            // A twentieth more or less, so that sites started together do not stay in step.
+            // Jitter of 5 %, so that sites started together do not stay in step.
             self.signed = Some((now, now + slow - slow / 20 + self.draw.up_to(slow / 10)));
         }
         is_due
     }
 
-    /// Drops a few of those that left the roster.
+    /// Drops a few of the sites that left the roster.
     fn forget_strangers(&mut self, roster: &dyn Roster) {
         for site in self.census.walk(&self.known) {
             if roster.place(&site).is_none() {

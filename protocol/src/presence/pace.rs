@@ -1,4 +1,4 @@
-//! How often to speak, so that a region of any size stays within its budget.
+//! Status intervals that keep a region of any size within its budget.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -11,41 +11,42 @@ use crate::identity::NodeKey;
 use crate::roster::Roster;
 use crate::signed::SignedStatement;
 
-/// Sites looked up at a time, for each of the two walks: so that no call goes over the whole roster.
+/// The number of sites per step of each of the two walks, so that no call scans the whole roster.
 const STRIDE: usize = 32;
 
-/// How often, after a first whole walk.
+/// The interval between steps after the first complete walk.
 const AGAIN: Duration = Duration::from_secs(60);
 
 /// Times and budgets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PresencePlan {
-    /// Between two statuses when something changed noticeably.
+    /// The interval between statuses after a significant change.
     pub quick: Duration,
-    /// Between two statuses when nothing did.
+    /// The interval between statuses without one.
     pub slow: Duration,
-    /// Both, for a site whose traffic is paid by the byte.
+    /// Both intervals, for a metered site.
     pub metered: Duration,
-    /// For how long statuses are gathered before they are handed on.
+    /// The interval over which statuses are batched before they are relayed.
     pub batch: Duration,
-    /// Between two summaries to a neighbour.
+    /// The interval between summaries to a neighbour.
     pub summary: Duration,
-    /// Bytes a second that an ordinary site receives at most, over time, of statuses.
+    /// The limit on status traffic to an ordinary site, in average bytes a second.
     pub status_budget: u32,
-    /// The same of summaries.
+    /// The limit on summary traffic to an ordinary site, in average bytes a second.
     pub summary_budget: u32,
-    /// Bytes a second that a metered site receives at most, over time.
+    /// The limit on traffic to a metered site, in average bytes a second.
     pub metered_budget: u32,
-    /// How many neighbours of a site the budget for summaries is shared among.
+    /// The number of neighbours that share a site's summary budget.
     pub links: u32,
-    /// The same for a metered site.
+    /// The number of neighbours that share a metered site's budget.
     pub metered_links: u32,
-    /// How often a status reaches a site, each time from another neighbour: most of its links in the region.
+    /// The number of copies of a status that a site receives, each from another neighbour: most of its links in the
+    /// region.
     pub copies: u32,
 }
 
 impl PresencePlan {
-    /// Bytes a second that an ordinary site receives at most, over time.
+    /// The limit on all traffic to an ordinary site, in average bytes a second.
     #[must_use]
     pub const fn budget(&self) -> u32 {
         self.status_budget + self.summary_budget
@@ -70,26 +71,26 @@ impl Default for PresencePlan {
     }
 }
 
-/// How many sites of the region speak, and how much they say.
+/// An estimate of the number of sites that flood statuses in the region, and of the size of a status.
 #[derive(Debug, Default)]
 pub(super) struct Census {
-    /// How far the walk over the roster is, and how many that speak in the region it met.
+    /// The position of the roster walk, and the number of flooding sites of the region found so far.
     at: usize,
     met: usize,
-    /// What the walks say so far: of the last whole one, or what the first one promises.
+    /// The result of the last complete walk, or an extrapolation during the first.
     speakers: usize,
     is_whole: bool,
     /// Bytes and number of the statuses held.
     bytes: usize,
     held: usize,
-    /// When to look on: there is no hurry once all were seen.
+    /// The time of the next step. Steps are slower after one complete walk.
     next: Duration,
-    /// How far the walk over what is known is.
+    /// The position of the walk over the known sites.
     walked: Option<NodeKey>,
 }
 
 impl Census {
-    /// Whether it is time to look on.
+    /// Whether the next step is due.
     pub(super) fn is_due(&mut self, now: Duration) -> bool {
         let is_due = now >= self.next;
         if is_due {
@@ -98,7 +99,7 @@ impl Census {
         is_due
     }
 
-    /// Looks at some more sites of the roster.
+    /// Examines the next sites of the roster.
     pub(super) fn go_on(&mut self, roster: &dyn Roster, region: &str) {
         let count = roster.count();
         for _ in 0..STRIDE.min(count) {
@@ -122,7 +123,7 @@ impl Census {
         self.speakers
     }
 
-    /// A status is held, in the place of an older one.
+    /// Accounts for a stored status that replaces `old`.
     pub(super) fn holds(
         &mut self,
         status: &SignedStatement<PresenceStatus>,
@@ -140,19 +141,19 @@ impl Census {
         self.held = self.held.saturating_sub(1);
     }
 
-    /// How many statuses are held.
+    /// The number of stored statuses.
     pub(super) const fn held(&self) -> usize {
         self.held
     }
 
-    /// The least time between two statuses of a site with which all of the region stay within the budget.
+    /// Returns the shortest status interval that keeps the region within the budget.
     pub(super) fn floor(&self, plan: &PresencePlan) -> Duration {
         let mean = self.bytes.div_ceil(self.held.max(1)) as u64;
         let round = self.speakers.saturating_sub(1) as u64 * mean * u64::from(plan.copies);
         Duration::from_millis(round.saturating_mul(1000) / u64::from(plan.status_budget.max(1)))
     }
 
-    /// Some more of those that are known, round and round.
+    /// Returns the next known sites, wrapping around.
     pub(super) fn walk(&mut self, known: &BTreeMap<NodeKey, Known>) -> Vec<NodeKey> {
         let from = self.walked.map_or(Bound::Unbounded, Bound::Excluded);
         let sites: Vec<NodeKey> = known.range((from, Bound::Unbounded)).map(|(site, _)| *site).take(STRIDE).collect();

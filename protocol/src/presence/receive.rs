@@ -1,4 +1,4 @@
-//! What a neighbour says.
+//! Handling of messages from neighbours.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use crate::roster::{Roster, SitePlacement};
 use crate::signed::SignedStatement;
 
 impl Presence {
-    /// Takes a message of a neighbour that the transport has authenticated. One that is not [`Presence::up`] is ignored.
+    /// Handles a message from a neighbour that the transport has authenticated. Ignores peers not added with
+    /// [`Presence::up`].
     pub fn receive(&mut self, peer: NodeKey, bytes: &[u8], now: Duration, roster: &dyn Roster) -> Vec<PresenceEffect> {
         let mut effects = Vec::new();
         let (Some(here), Some(_)) = (roster.place(&self.me), roster.place(&peer)) else { return effects };
@@ -36,10 +37,10 @@ impl Presence {
         for entry in &message.summary {
             let is_lost = entry.ills.has(Ills::LOST);
             if entry.site == self.me {
-                // Of itself a site need not be told but this: its next word settles it.
+                // The only report about itself that matters to a site. Its next status refutes it.
                 self.is_said_lost |= is_lost;
             } else if let Some(link) = self.links.get_mut(&entry.site).filter(|_| is_lost) {
-                // It is there, and hears what is said of it.
+                // It is connected, so notify it of the report.
                 link.is_doubted = true;
             } else if (self.known.contains_key(&entry.site) || roster.place(&entry.site).is_some())
                 && self.known.entry(entry.site).or_default().told(entry, peer, now)
@@ -56,7 +57,7 @@ impl Presence {
         effects
     }
 
-    /// Takes a status, and hands it on when it is new; what there is to answer.
+    /// Stores a status and relays it if it is new. Returns the response, if any.
     fn take(
         &mut self,
         status: SignedStatement<PresenceStatus>,
@@ -71,7 +72,7 @@ impl Presence {
             self.hear_of_itself(&status, now);
             return Ok(None);
         }
-        // No fault: labels may have changed while it was on its way.
+        // Not a violation: labels may have changed while it was in transit.
         let is_of_region = roster.place(&site).is_some_and(|place| place.region == here.region);
         if !is_link_for_it || !(is_of_region || site == peer) {
             return Ok(None);
@@ -81,11 +82,11 @@ impl Presence {
             && held.said.order() >= status.said.order()
         {
             if held.said.order() == status.said.order() {
-                // It has what was to be handed on to it.
+                // The peer already has the status that was queued for it.
                 self.links.get_mut(&peer).map(|link| link.pending.remove(&site));
                 return Ok(None);
             }
-            // The site itself is behind its own word: its clock stood further ahead in an earlier life.
+            // The site is behind its own stored status: its clock was further ahead in an earlier life.
             let answer = (site == peer && held.said.life > status.said.life).then(|| Message {
                 statuses: vec![held.clone()],
                 summary: Vec::new(),
@@ -118,8 +119,8 @@ impl Presence {
         Ok(None)
     }
 
-    /// A status of this site, from an earlier life: the present one must be newer, or nobody would listen. When that goes
-    /// on, it is the life of another machine, which says the same.
+    /// Handles a status that this site signed in a previous life. The current life must sort later, or peers would
+    /// ignore it. If this keeps happening, another machine with this key is doing the same.
     fn hear_of_itself(&mut self, status: &SignedStatement<PresenceStatus>, now: Duration) {
         let heard = status.said.life;
         if self.life.is_some_and(|life| heard > life) && is_genuine(status) {
@@ -130,7 +131,8 @@ impl Presence {
         }
     }
 
-    /// How old a status is that came through others. Somebody may have kept it back; but clocks are not exact.
+    /// Returns the age of a relayed status, which a peer may have delayed. An age within the clock tolerance counts as
+    /// zero.
     fn age(&self, status: &PresenceStatus, now: Duration) -> Duration {
         let age = self.wall(now).map_or(Duration::ZERO, |wall| wall.since(status.wall));
         if age > SKEW { age } else { Duration::ZERO }

@@ -1,4 +1,4 @@
-//! What a site says about itself, and which of two statements is the newer.
+//! The status that a site signs about itself, and the order of statuses.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use crate::signed::SignedStatement;
 
 const CONTEXT: &str = "portolan presence status 1";
 
-/// One life of a site: from start to stop of its process. A later start is a later life; the number tells two apart that
+/// One run of a site's process, from start to stop. Lives are ordered by start time, and the number separates two that
 /// began in the same millisecond.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ProcessLife {
-    /// When it began, by the site's own clock.
+    /// The start time, by the site's own clock.
     pub start: Timestamp,
-    /// Drawn at its beginning.
+    /// A random number drawn at the start.
     pub number: u64,
 }
 
@@ -29,7 +29,7 @@ impl ProcessLife {
     }
 }
 
-/// What the site holds, as numbers.
+/// Counts of the content at a site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PresenceCounts {
     /// Records of the mesh.
@@ -50,7 +50,7 @@ impl PresenceCounts {
     }
 }
 
-/// What the caller tells of its site.
+/// The status fields that the caller supplies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PresenceFields {
     /// Version of the software, at most [`MAX_VERSION`] bytes.
@@ -59,15 +59,15 @@ pub struct PresenceFields {
     pub disk_used: u64,
     /// Bytes of that disk.
     pub disk_total: u64,
-    /// What it holds.
+    /// The counts of its content.
     pub counts: PresenceCounts,
     /// Seconds since it last agreed with another site on all records both may see.
     pub lag: u64,
     /// The last error that an operator should know, at most [`MAX_ERROR`] bytes; empty for none.
     pub last_error: String,
-    /// When its certificate ends.
+    /// The expiry of its certificate.
     pub certificate_end: Timestamp,
-    /// Where it may be reached, at most [`MAX_ADDRESSES`] of at most [`MAX_ADDRESS`] bytes. Hints, nothing is trusted.
+    /// Its addresses: at most [`MAX_ADDRESSES`], of at most [`MAX_ADDRESS`] bytes each. They are untrusted hints.
     pub addresses: Vec<String>,
 }
 
@@ -85,7 +85,7 @@ impl PresenceFields {
             && self.addresses.iter().all(|address| address.len() <= MAX_ADDRESS)
     }
 
-    /// Whether somebody who reads along would want to know of the change at once.
+    /// Whether the change is significant enough to publish at once.
     pub(super) fn differs_noticeably(&self, from: &Self) -> bool {
         let words = |fields: &Self| {
             (fields.version.clone(), fields.last_error.clone(), fields.addresses.clone(), fields.certificate_end)
@@ -102,7 +102,7 @@ const fn is_slow(lag: u64) -> bool {
     lag > 600
 }
 
-/// What ails a site, as bits: all that is told of it beyond its region.
+/// A site's problems as bit flags. This is all that is reported about it beyond its region.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ills(pub u8);
 
@@ -113,47 +113,47 @@ impl Ills {
     pub const DISK: Self = Self(2);
     /// It has not agreed with anyone for ten minutes.
     pub const LAG: Self = Self(4);
-    /// Its certificate ends within a week.
+    /// Its certificate expires within a week.
     pub const CERTIFICATE: Self = Self(8);
-    /// Its links ended, and it can't be reached any more. What it signs next shows that it is back.
+    /// Its links ended and it is unreachable. Its next signed status shows that it is back.
     pub const LOST: Self = Self(16);
 
-    /// Whether all of `other` are among them.
+    /// Whether all flags of `other` are set.
     #[must_use]
     pub const fn has(self, other: Self) -> bool {
         self.0 & other.0 == other.0
     }
 
-    /// The same with [`Ills::LOST`], or without.
+    /// Returns the flags with [`Ills::LOST`] set or cleared.
     pub(super) const fn lost(self, is_lost: bool) -> Self {
         let others = self.0 & !Self::LOST.0;
         Self(if is_lost { others | Self::LOST.0 } else { others })
     }
 }
 
-/// What a site says about itself.
+/// The status that a site signs about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PresenceStatus {
-    /// Who.
+    /// The signing site.
     pub site: NodeKey,
-    /// In which life.
+    /// The site's process life.
     pub life: ProcessLife,
     /// Its number in that life, from 1.
     pub seq: u64,
-    /// When, by the site's own clock.
+    /// The time of signing, by the site's own clock.
     pub wall: Timestamp,
-    /// What.
+    /// The status fields.
     pub fields: PresenceFields,
 }
 
 impl PresenceStatus {
-    /// The order of the statuses of a site: an older one never takes the place of a newer.
+    /// The sort key among a site's statuses. An older status never replaces a newer one.
     #[must_use]
     pub const fn order(&self) -> (ProcessLife, u64) {
         (self.life, self.seq)
     }
 
-    /// What ails the site.
+    /// Derives the site's problems from its fields.
     #[must_use]
     pub fn ills(&self) -> Ills {
         let fields = &self.fields;

@@ -1,9 +1,9 @@
-//! What happens among sites of a group.
+//! Scenario tests on a group of sites.
 
 use super::group::*;
 use super::*;
 
-/// Two regions of ten, woven, with two links between them.
+/// Builds two well-connected regions of ten sites, with two links between them.
 fn two_regions() -> Group {
     let places: Vec<(&str, bool)> = (0..20).map(|n| (if n < 10 { "north" } else { "south" }, false)).collect();
     let mut group = Group::new(&places);
@@ -33,7 +33,7 @@ fn all_of_a_region_know_each_others_status_although_messages_get_lost() {
 #[test]
 fn each_version_is_sent_to_a_neighbour_once_at_most() {
     let mut group = two_regions();
-    // Newcomers ask for all, also for what was said already: that is over now.
+    // Wait until the new sites have finished requesting all statuses, which causes repeats.
     group.run(secs(600));
     group.sent = Some(Vec::new());
     group.run(secs(3600));
@@ -81,7 +81,7 @@ fn who_sleeps_is_away_and_its_last_seen_is_kept_while_all_repeat_what_they_know(
         let (ago, _) = group.sites[site].seen(&key, group.now).unwrap().latest().unwrap();
         let since = group.now - asleep;
         assert!(ago + secs(60) >= since, "site {site} makes it younger: {ago:?} of {since:?}");
-        // Rounding, once for each teller.
+        // Rounding, once for each hop.
         assert!(ago <= since + secs(3 * 3600), "site {site}: {ago:?} of {since:?}");
         assert!(!group.sites[site].is_fresh(&key, group.now));
     }
@@ -188,7 +188,7 @@ fn a_lost_site_is_missed_by_all_within_half_a_minute_and_by_nobody_when_it_is_ba
     group.lose(4);
     group.run(secs(30));
     assert_eq!(group.who_miss(4), 19, "in its region and beyond");
-    // What is said again and again meanwhile does not bring it back.
+    // Repeated reports in the meantime do not bring it back.
     group.run(secs(3 * 3600));
     assert_eq!(group.who_miss(4), 19);
     group.asleep[4] = false;

@@ -1,4 +1,4 @@
-//! What a run costs: bytes of all messages both ways, records not counted, and how often the direction changes.
+//! The cost of a run: message bytes in both directions (excluding records), and changes of direction.
 
 use super::meeting::*;
 use super::*;
@@ -18,13 +18,13 @@ fn other(item: &Item) -> Item {
     meeting::item(item.0.0, u64::MAX)
 }
 
-/// The records would fill the screen, so failures show this.
+/// Prints a summary for failures, since the records would fill the screen.
 fn print(what: &str, count: u64, traffic: &Traffic) {
     let Traffic { bytes, messages, flights, largest, .. } = traffic;
     println!("{what}, {count} items: {bytes} bytes, {messages} messages, {flights} flights, largest {largest}");
 }
 
-/// Runs until the sites agree, which the first run must bring about.
+/// Reconciles the sites and asserts that they agree after the first run.
 fn agree(what: &str, count: u64, left: Vec<Item>, right: Vec<Item>) -> Traffic {
     let mut sites = [Site::of(left), Site::of(right)];
     let traffic = meet_once(&mut sites);
@@ -92,7 +92,7 @@ fn thousand_scattered(count: u64) {
     }
 }
 
-/// More differs than one run remembers: each run does its part, and the last finds nothing more.
+/// The difference exceeds one run's limit. Each run makes progress, and the last finds nothing.
 fn every_third_differs(count: u64) {
     let left = year(count);
     let mut right = left.clone();

@@ -1,7 +1,7 @@
-//! One hash for all items of a scope, cheap to keep.
+//! An incrementally maintained hash of all items of a scope.
 //!
-//! [`DayHashes`] owns a hash for each day that has items; the ids of a day in the order of the set. A new item costs one
-//! day's hashing, at the next [`DayHashes::root`], however many days there are.
+//! [`DayHashes`] holds a hash for each day that has items, over that day's ids in set order. A new item costs rehashing
+//! one day at the next [`DayHashes::root`], however many days there are.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::record::{HybridTime, RecordId};
 
 const DAY: u64 = 86_400_000;
 
-/// The hash of all items of a scope. Two scopes with the same root hold the same.
+/// The hash of all items of a scope. Equal roots mean equal items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Root(pub [u8; 32]);
 
@@ -51,12 +51,12 @@ impl DayHashes {
         }
     }
 
-    /// An item was added to the set: its day's hash no longer holds.
+    /// Invalidates the hash of the day of a new item.
     pub fn added(&mut self, item: &Item) {
         self.dirty.insert(item.0.day());
     }
 
-    /// The root. `items` are all there are; those of days that changed are read.
+    /// Returns the root. `items` is the whole set, of which only the changed days are read.
     pub fn root(&mut self, items: &dyn Items) -> Root {
         for day in std::mem::take(&mut self.dirty) {
             let Some(span) = span_of(day) else { continue };
@@ -78,11 +78,11 @@ impl DayHashes {
     }
 }
 
-/// Everything in a day.
+/// Returns the span of a day.
 fn span_of(day: u32) -> Option<Span> {
     let edge = |day: u64| {
         let time = HybridTime::at(Timestamp(day * DAY));
-        // Beyond the last moment times don't grow any more.
+        // Times saturate at their maximum.
         if time.day() == u32::try_from(day).unwrap_or(u32::MAX) { Edge::At(time, RecordId([0; 32])) } else { Edge::End }
     };
     Span::new(edge(u64::from(day)), edge(u64::from(day) + 1))

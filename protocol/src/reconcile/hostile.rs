@@ -26,7 +26,7 @@ fn from(low: u64, high: u64) -> Span {
     Span::new(edge(low), edge(high)).unwrap()
 }
 
-/// An honest side: every record it handed out, all it said, and why it left.
+/// An honest side, with the records and messages it sent and the reason it stopped.
 struct Honest {
     site: Site,
     session: Session,
@@ -274,7 +274,7 @@ proptest! {
     }
 }
 
-/// Bits in which each step of the search agrees, and lists of as many candidates each.
+/// The bits that each step of the search matches, and the base-2 logarithm of a list's length.
 const STEP: u32 = 13;
 const LISTS: u64 = 512;
 
@@ -292,7 +292,7 @@ struct Found {
     choices: Vec<u16>,
 }
 
-/// Choices whose terms sum up to nothing in the lowest bits (Wagner, "A Generalized Birthday Problem", 2002). The terms
+/// Finds choices whose terms sum to zero in the lowest bits (Wagner, "A Generalized Birthday Problem", 2002). The terms
 /// of the second half of the lists count as negative.
 fn sum_to_nothing(key: &RunKey, first: u64, lists: u64) -> Found {
     if lists == 1 {
@@ -303,7 +303,7 @@ fn sum_to_nothing(key: &RunKey, first: u64, lists: u64) -> Found {
     let half = lists / 2;
     let (left, right) = (sum_to_nothing(key, first, half), sum_to_nothing(key, first + half, half));
     let bits = if lists == LISTS { 128 } else { STEP * lists.ilog2() };
-    // The bits below are nothing already on both sides.
+    // The lower bits are already zero on both sides.
     let low = |sum: u128| sum << (128 - bits);
     let bucket = |sum: u128| (sum >> (STEP * half.ilog2())) as usize % (1 << STEP);
     let mut buckets = vec![Vec::new(); 1 << STEP];
@@ -337,7 +337,7 @@ fn sets_made_to_collide_are_told_apart_by_the_next_nonce() {
     let items: Vec<Item> = (0..LISTS).zip(&found.choices).map(|(list, n)| candidate(list, u64::from(*n))).collect();
     let (left, right) = items.split_at(items.len() / 2);
 
-    // So many that what is made to collide lies within one part of the first split.
+    // Enough items that the crafted collision lies within one part of the first split.
     let common: Vec<Item> = (0..16 * 1024).map(|n| item((1 << 40) + (n << 30), n)).collect();
     let site = |own: &[Item]| Site::of([own, &common].concat());
     let mut sites = [site(left), site(right)];

@@ -1,7 +1,7 @@
-//! Sums over ranges under the key of one run.
+//! Range sums under the key of one run.
 //!
-//! [`Index`] owns marks: the sum of all items below each 32nd. It is built with one pass over the items and then answers
-//! for any range by reading at most two strides. Items named as waiting by the peer are not there for it.
+//! [`Index`] holds marks: the prefix sum at every 32nd item. It is built in one pass over the items, and then sums any
+//! range by reading at most two strides. It excludes the items that the peer listed as waiting.
 
 use std::collections::BTreeSet;
 
@@ -9,17 +9,17 @@ use super::items::{Edge, Item, Items, Span};
 use super::message::{Nonce, Short, Sum};
 use crate::record::{RecordId, ScopeId};
 
-/// Items from mark to mark.
+/// The number of items between marks.
 const STRIDE: u64 = 32;
 
-/// Ranges up to this many items are split where it fits best, larger ones at marks.
+/// The largest range that is split at the best positions. Larger ones are split at marks.
 const READ_WHOLE: u64 = 4096;
 
-/// What a run is keyed with. Both nonces make it, so neither side, and no author of records, can know it beforehand.
+/// The key of a run. It derives from both nonces, so neither side nor any record author can know it in advance.
 #[derive(Clone)]
 pub(super) struct RunKey([u8; 32]);
 
-/// Items taken together: the sum of their hashes modulo 2^128, and how many.
+/// The sum of the hashes of some items modulo 2^128, and their count.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Total {
     sum: u128,
@@ -59,8 +59,8 @@ impl RunKey {
         (u128::from_le_bytes(term), Short([a, b, c, d, e, f]))
     }
 
-    /// What is sent of a total. Eight bytes are enough: who doesn't know the key can't aim, and a sum that is equal by
-    /// chance, once in 2^64, is found by the next run.
+    /// Returns the wire form of a total. Eight bytes suffice: a collision cannot be aimed for without the key, and the
+    /// next run finds a chance one (1 in 2^64).
     fn sum(&self, total: Total) -> Sum {
         let mut bytes = [0; 24];
         let (sum, count) = bytes.split_at_mut(16);
@@ -118,10 +118,10 @@ impl Index {
         items.within(span).filter(|item| self.left_out.is_empty() || !self.left_out.contains(item))
     }
 
-    /// Whether an item is there and counts in this run.
+    /// Whether an item is present and counts in this run.
     pub(super) fn counts(&self, item: &Item, items: &dyn Items) -> bool {
         let (time, RecordId(mut next)) = *item;
-        // The least id behind this one; there is none behind the last.
+        // The next id after this one. The last id has none.
         let carry = next.iter_mut().rev().try_for_each(|byte| {
             *byte = byte.wrapping_add(1);
             if *byte == 0 { Ok(()) } else { Err(()) }
@@ -130,7 +130,7 @@ impl Index {
         Span::new((*item).into(), high).is_some_and(|span| self.read(&span, items).any(|found| found == *item))
     }
 
-    /// How an item is called in lists.
+    /// Returns the short id of an item.
     pub(super) fn short(&self, item: &Item) -> Short {
         self.key.of(item).1
     }
@@ -150,12 +150,12 @@ impl Index {
         total
     }
 
-    /// All of a span taken together.
+    /// Returns the total of a span.
     pub(super) fn total(&self, span: &Span, items: &dyn Items) -> Total {
         self.below(span.high(), items).without(self.below(span.low(), items))
     }
 
-    /// What is sent for a span.
+    /// Returns the wire sum of a span.
     pub(super) fn sum(&self, span: &Span, items: &dyn Items) -> Sum {
         self.key.sum(self.total(span, items))
     }
@@ -165,7 +165,7 @@ impl Index {
         let mut cuts = Vec::new();
         let mut low = span.low();
         let mut push = |low: &mut Edge, high: Edge, total: Total| {
-            // Without room there is nothing in it either.
+            // A span of zero width has no items.
             if let Some(part) = Span::new(*low, high) {
                 cuts.push((part, self.key.sum(total)));
                 *low = high;

@@ -1,14 +1,14 @@
 //! The items of a scope, and ranges of them.
 //!
-//! [`Items`] is what a store must answer; it owns the items. An [`Edge`] is a point between items, a [`Span`] the items
-//! between two edges. No state here.
+//! A store owns the items and exposes them through [`Items`]. An [`Edge`] is a point between items, and a [`Span`] is
+//! the range between two edges.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use crate::record::{HybridTime, RecordId};
 
-/// What is reconciled: when a record was written, and which it is.
+/// The unit of reconciliation: a record's time and id.
 pub type Item = (HybridTime, RecordId);
 
 /// A point between items. Items at or above it are on its right.
@@ -16,28 +16,28 @@ pub type Item = (HybridTime, RecordId);
 pub enum Edge {
     /// Before this item, which need not exist.
     At(HybridTime, RecordId),
-    /// After all.
+    /// After all items.
     End,
 }
 
-/// The items from one edge up to another. Never without room.
+/// The range from one edge up to another. The low edge is always below the high edge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     low: Edge,
     high: Edge,
 }
 
-/// The items of one scope in ascending order. What it answers must not change while a run goes on: it is a snapshot.
+/// The items of one scope in ascending order. It must be a snapshot that does not change during a run.
 pub trait Items {
-    /// How many there are.
+    /// The number of items.
     fn count(&self) -> u64;
 
-    /// Those of a span, ascending.
+    /// Returns the items of a span, ascending.
     fn within(&self, span: &Span) -> Box<dyn DoubleEndedIterator<Item = Item> + '_>;
 }
 
 impl Edge {
-    /// Before all.
+    /// The edge before all items.
     pub const START: Self = Self::At(HybridTime(0), RecordId([0; 32]));
 
     /// The edge between two neighbours that takes the fewest bytes to send: the roundest time, else the shortest id.
@@ -66,22 +66,22 @@ impl From<Item> for Edge {
 }
 
 impl Span {
-    /// Everything.
+    /// The span of all items.
     pub const ALL: Self = Self { low: Edge::START, high: Edge::End };
 
-    /// The items from `low`, without `high`; `None` when there is no room between.
+    /// Returns the span from `low` up to but excluding `high`, or `None` unless `low` is below `high`.
     #[must_use]
     pub fn new(low: Edge, high: Edge) -> Option<Self> {
         (low < high).then_some(Self { low, high })
     }
 
-    /// Where it begins.
+    /// The low edge.
     #[must_use]
     pub const fn low(&self) -> Edge {
         self.low
     }
 
-    /// Where it ends.
+    /// The high edge.
     #[must_use]
     pub const fn high(&self) -> Edge {
         self.high
@@ -121,7 +121,7 @@ impl Items for BTreeSet<Item> {
         };
         let low = match span.low {
             Edge::At(time, id) => Bound::Included((time, id)),
-            // A span has room, so it never begins there.
+            // A span has nonzero width, so it never begins at the end.
             Edge::End => return Box::new(std::iter::empty()),
         };
         Box::new(self.range((low, high)).copied())

@@ -1,4 +1,4 @@
-//! Two sessions stepped in pairs, and what passes between them.
+//! A test harness that steps two sessions against each other and records their traffic.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,7 +14,7 @@ pub(super) fn item(time: u64, n: u64) -> Item {
     (HybridTime(time), RecordId(*hasher.finalize().as_bytes()))
 }
 
-/// One scope of a site: what it holds, what waits, and what arrived during a run.
+/// One scope of a site: its stored items, its waiting items, and those that arrived during a run.
 #[derive(Clone, Default)]
 pub(super) struct Shelf {
     pub(super) items: Vec<Item>,
@@ -72,23 +72,23 @@ impl Scopes for Site {
     }
 }
 
-/// What passed.
+/// The traffic of a session.
 #[derive(Default)]
 pub(super) struct Traffic {
     pub(super) bytes: usize,
     pub(super) messages: usize,
-    /// How often the direction changed, counted from the first message.
+    /// The number of changes of direction, counted from the first message.
     pub(super) flights: usize,
     pub(super) largest: usize,
     /// Records each side sent, in order.
     pub(super) records: [Vec<Item>; 2],
-    /// How runs ended, on each side.
+    /// The outcomes of the runs on each side.
     pub(super) ended: [Vec<(ScopeId, ReconcileOutcome)>; 2],
     pub(super) failed: Option<Fault>,
     pub(super) finished: bool,
 }
 
-/// One session of two sites until neither has anything to say; the first initiates.
+/// Runs a session between two sites until both are idle. The first site initiates.
 pub(super) fn meet(sites: &mut [Site; 2], mut sessions: [Session; 2]) -> Traffic {
     let mut traffic = Traffic::default();
     let mut queue: VecDeque<(usize, ReconcileEffect)> = VecDeque::new();

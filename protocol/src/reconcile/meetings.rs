@@ -1,14 +1,14 @@
-//! Which exchanges a site has on at the same time, so that it takes every record from one peer only.
+//! Limits on concurrent exchanges, so that a site receives each record from one peer only.
 //!
-//! A newcomer finds eight neighbours within a second, and each has all it lacks: reconciling with all of them at once
-//! would bring everything eight times. So a site that may be about to receive takes part in one exchange; whoever asks
-//! meanwhile is told to come back, by when little will be left to say. A site that only gives can give to several.
+//! A new site finds eight neighbours within a second, and each has everything it lacks. Reconciling with all at once
+//! would fetch everything eight times. So a site that may be about to receive takes part in one exchange and asks other
+//! peers to retry later, when little will be left to transfer. A site that only sends can serve several.
 //!
-//! To have a site to oneself must be earned, or a peer that says nothing, or the same again and again, would keep it from all
-//! others: for a moment when an exchange begins, then by the records that come and are new. Who has had it for long shares it.
+//! Exclusivity must be earned, or a silent or repetitive peer could cut the site off from all others. An exchange gets
+//! it briefly at the start and extends it with each new record. After a long time it loses exclusivity anyway.
 //!
-//! Who was told to come back does, to the same peer: what that one has to say may be said by no other neighbour, as in an
-//! audience of few where some withhold. [`Meetings`] owns what is on and what was put off.
+//! A deferred exchange is retried with the same peer, because no other neighbour may offer its records, as in a small
+//! audience where some members withhold them. [`Meetings`] owns the active and the deferred exchanges.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,26 +18,27 @@ use crate::identity::NodeKey;
 /// Most exchanges at the same time.
 const MAX_ON: usize = 8;
 
-/// How long an exchange is waited for before others are let in, as long as nothing has come of it.
+/// The initial period of exclusivity, before any record has arrived.
 const FIRST: Duration = Duration::from_secs(10);
 
-/// How much longer for each record that came: twenty a second keep others out.
+/// The extension for each record received. Twenty records a second keep an exchange exclusive.
 const EACH: Duration = Duration::from_millis(50);
 
-/// At most so long ahead.
+/// The furthest that exclusivity extends into the future.
 const MOST: Duration = Duration::from_secs(30);
 
-/// Nobody has a site to himself for longer, whatever he gives: a captured one would, and what it withholds came from nobody else.
+/// The longest total exclusivity. Otherwise a compromised peer could keep it, and the records it withholds would never
+/// arrive from others.
 const LONGEST: Duration = Duration::from_secs(10 * 60);
 
-/// Most peers with whom an exchange is put off; more are left to chance meetings.
+/// The most deferred exchanges. Further ones are left to the random choice of peers.
 const MAX_PUT_OFF: usize = 64;
 
-/// How often one that was put off is tried again before it is left to chance, each time after twice the wait: with five
-/// to ten seconds at first that is more than a quarter of an hour.
+/// The most retries of a deferred exchange before it is left to chance. The delay doubles each time, so an initial five
+/// to ten seconds covers more than a quarter of an hour.
 const MAX_TRIES: u32 = 8;
 
-/// Who began an exchange: each side can begin one with the same peer.
+/// The side that began an exchange. Both sides can begin one with each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ExchangeInitiator {
     /// This site.
@@ -46,18 +47,18 @@ pub enum ExchangeInitiator {
     There,
 }
 
-/// See the module.
+/// The active and deferred exchanges of a site.
 #[derive(Clone, Debug, Default)]
 pub struct Meetings {
     on: BTreeMap<(NodeKey, ExchangeInitiator), On>,
-    /// Exchanges that could not be: when each is tried again, and how often it was.
+    /// Deferred exchanges, with the retry time and count of each.
     put_off: BTreeMap<NodeKey, PutOff>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct On {
     since: Duration,
-    /// Until when it keeps others out; `None`: this site only gives.
+    /// The end of its exclusivity. `None` if this site only sends.
     until: Option<Duration>,
 }
 
@@ -74,13 +75,14 @@ struct PutOff {
 }
 
 impl Meetings {
-    /// Begins one with a peer; `false` and nothing done when it is not the time: [`Self::put_off`] then says when it is.
+    /// Begins an exchange with a peer. Returns `false` and does nothing if it cannot begin now. [`Self::put_off`] then
+    /// schedules a retry.
     pub fn begin(&mut self, peer: NodeKey, now: Duration) -> bool {
         self.add(peer, ExchangeInitiator::Here, now)
     }
 
-    /// A peer begins one; `false`: it is to come back later. When both begin at once, the one of the lower key stands:
-    /// the other's owner must end its own when this says `true`.
+    /// Accepts an exchange from a peer, or returns `false` if the peer should retry later. If both begin at once, the
+    /// exchange of the lower key wins: the other side must end its own when this returns `true`.
     pub fn answer(&mut self, peer: NodeKey, me: NodeKey, now: Duration) -> bool {
         if peer < me && self.on.contains_key(&(peer, ExchangeInitiator::Here)) {
             self.over(peer, ExchangeInitiator::Here);
@@ -94,7 +96,7 @@ impl Meetings {
         let fits = !alone && !is_on && self.on.len() < MAX_ON;
         if fits {
             self.on.insert((peer, began), On { since: now, until: Some(now + FIRST) });
-            // While it is on it is not due; a refusal puts it off further.
+            // It is not due while active. A rejection defers it further.
             if let Some(put_off) = self.put_off.get_mut(&peer) {
                 put_off.at = Duration::MAX;
             }
@@ -102,7 +104,7 @@ impl Meetings {
         fits
     }
 
-    /// Records went to the peer, and none has come.
+    /// Notes that records were sent to the peer and none was received.
     pub fn gave(&mut self, peer: NodeKey, began: ExchangeInitiator, now: Duration) {
         if let Some(on) = self.on.get_mut(&(peer, began))
             && on.until.is_some_and(|until| until <= now + FIRST)
@@ -111,7 +113,7 @@ impl Meetings {
         }
     }
 
-    /// So many records came from the peer that were not here.
+    /// Notes the number of new records received from the peer.
     pub fn received(&mut self, peer: NodeKey, records: usize, now: Duration) {
         for began in [ExchangeInitiator::Here, ExchangeInitiator::There] {
             if let Some(on) = self.on.get_mut(&(peer, began)) {
@@ -121,8 +123,8 @@ impl Meetings {
         }
     }
 
-    /// It is over, by agreement or because the peer fell silent, for which the caller has a timer. One that was put off
-    /// while this was on is still to come: what made it wanted is newer than what the two spoke of.
+    /// Ends an exchange, by agreement or on the caller's timeout. An exchange deferred during this one stays scheduled,
+    /// since its trigger is newer than what this one covered.
     pub fn over(&mut self, peer: NodeKey, began: ExchangeInitiator) {
         self.on.remove(&(peer, began));
         if self.put_off.get(&peer).is_some_and(|put_off| put_off.at == Duration::MAX) {
@@ -130,13 +132,13 @@ impl Meetings {
         }
     }
 
-    /// The peer is too busy for the one this site began; [`Self::put_off`] is to follow.
+    /// Notes that the peer was too busy for this site's exchange. Call [`Self::put_off`] next.
     pub fn refused(&mut self, peer: NodeKey) {
         self.on.remove(&(peer, ExchangeInitiator::Here));
     }
 
-    /// One that this site wanted with a peer can't be now, because either side is busy or one is on: it is tried again about
-    /// `wait` later, and later the next time. Draw `wait` anew each time, or two that were put off together meet again.
+    /// Defers an exchange because either side is busy or one is active. It is retried after about `wait`, with growing
+    /// backoff. Randomize `wait` each time, or two sites deferred together collide again.
     pub fn put_off(&mut self, peer: NodeKey, wait: Duration, now: Duration) {
         let tries = self.put_off.get(&peer).map_or(0, |put_off| put_off.tries);
         if tries >= MAX_TRIES || self.put_off.len() >= MAX_PUT_OFF && tries == 0 {
@@ -147,27 +149,27 @@ impl Meetings {
         self.put_off.insert(peer, PutOff { at, tries: tries + 1 });
     }
 
-    /// One is wanted with a peer in about `wait`, unless one is to be tried anyway.
+    /// Schedules an exchange with a peer in about `wait`, unless one is already scheduled.
     pub fn want(&mut self, peer: NodeKey, wait: Duration, now: Duration) {
         if self.put_off.get(&peer).is_none_or(|put_off| put_off.at == Duration::MAX) {
             self.put_off(peer, wait, now);
         }
     }
 
-    /// The peer to try again now, if there is one: [`Self::begin`] or [`Self::put_off`] is to follow.
+    /// Returns a peer whose retry is due. Call [`Self::begin`] or [`Self::put_off`] next.
     #[must_use]
     pub fn due(&self, now: Duration) -> Option<NodeKey> {
         let due = self.put_off.iter().filter(|(_, put_off)| put_off.at <= now);
         due.min_by_key(|(_, put_off)| put_off.at).map(|(peer, _)| *peer)
     }
 
-    /// The peer is gone.
+    /// Forgets a disconnected peer.
     pub fn down(&mut self, peer: &NodeKey) {
         self.on.retain(|(other, _), _| other != peer);
         self.put_off.remove(peer);
     }
 
-    /// Whether this one is on.
+    /// Whether this exchange is active.
     #[must_use]
     pub fn is_on(&self, peer: NodeKey, began: ExchangeInitiator) -> bool {
         self.on.contains_key(&(peer, began))

@@ -1,7 +1,7 @@
-//! What two sites say to each other about a scope.
+//! The messages that reconcile a scope.
 //!
-//! [`ReconcileMessage::decode`] takes any bytes; what it accepts is what [`ReconcileMessage::encode`] would have
-//! written, byte by byte. Whether a message makes sense where it comes is for the run and the session. No state here.
+//! [`ReconcileMessage::decode`] handles arbitrary input and accepts only the exact bytes that
+//! [`ReconcileMessage::encode`] writes. The run and the session check whether a message is valid in their state.
 
 use super::days::Root;
 use super::items::{Edge, Item, Span};
@@ -9,7 +9,7 @@ use super::wire::{Reader, put_edge, put_item, put_number};
 use super::{MAX_LIST, MAX_MESSAGE, MAX_WAITING};
 use crate::record::ScopeId;
 
-/// What one side brings to the key of a run.
+/// One side's contribution to the key of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Nonce(pub [u8; 16]);
 
@@ -17,7 +17,7 @@ pub struct Nonce(pub [u8; 16]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sum(pub [u8; 8]);
 
-/// An item, named under the key of the run.
+/// The short id of an item under the key of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Short(pub [u8; 6]);
 
@@ -26,77 +26,77 @@ pub struct Short(pub [u8; 6]);
 pub enum ReconcileMessage {
     /// Begins a run.
     Open(Open),
-    /// My root is the same: the run is over.
+    /// The roots are equal, which ends the run.
     Equal,
-    /// You may not see this scope, or there is none.
+    /// The scope does not exist, or the receiver may not see it.
     NotYours,
-    /// My root is another. When the other side has nothing waiting, a turn follows.
+    /// The roots differ. A turn follows if the other side has nothing waiting.
     Unequal {
-        /// For the key.
+        /// The sender's nonce for the key.
         nonce: Nonce,
-        /// What this side holds outside its set, ascending: the run is not about it.
+        /// The sender's waiting items, ascending, which the run excludes.
         waiting: Vec<Item>,
     },
-    /// The same, of the side that opened, which said that it would; its turn follows.
+    /// The initiator's waiting items, as it announced when opening. Its turn follows.
     Waiting(Vec<Item>),
     /// A part of a turn.
     Turn(Turn),
-    /// All records that were announced or asked for are sent.
+    /// All announced or requested records have been sent.
     Sent,
 }
 
-/// Begins a run.
+/// The message that begins a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Open {
-    /// Over this scope.
+    /// The scope to reconcile.
     pub scope: ScopeId,
     /// The hash of the sender's set.
     pub root: Root,
-    /// For the key.
+    /// The sender's nonce for the key.
     pub nonce: Nonce,
-    /// How many items the sender has.
+    /// The number of items the sender has.
     pub count: u64,
     /// Whether it will name waiting ids.
     pub waiting: bool,
 }
 
-/// A part of a turn: what one side says before it listens again.
+/// A part of a turn. A turn is all that one side sends before it listens again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Turn {
     /// Whether the turn goes on with another message.
     pub goes_on: bool,
     /// At the end of a turn: whether the sender has unequal ranges left for its next one.
     pub open: bool,
-    /// Ranges, ascending and apart from each other.
+    /// Ranges, ascending and disjoint.
     pub entries: Vec<Entry>,
 }
 
-/// What is said of a range.
+/// A range and a statement about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The range.
     pub span: Span,
-    /// What is said.
+    /// The statement about the range.
     pub what: What,
 }
 
-/// What is said of a range.
+/// A statement about a range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum What {
-    /// My items sum up to this. Silence means that yours do too.
+    /// The sum of the sender's items. No response means that the receiver's sum is equal.
     Sum(Sum),
-    /// These are all I have. An answer follows.
+    /// All of the sender's items. The receiver must answer.
     List(Vec<Short>),
     /// The answer to a list.
     Answer {
-        /// Which of the list I lack: a bit each, the lowest bit first, without empty bytes at the end.
+        /// The listed items that the sender lacks: one bit each, lowest bit first, without trailing zero bytes.
         want: Vec<u8>,
-        /// How many that you lack I shall send.
+        /// The number of items that the receiver lacks and the sender will send.
         coming: u64,
     },
 }
 
-/// Bytes that are no message.
+/// The error for a malformed message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a message of reconciliation")]
 pub struct NotAMessage;
@@ -112,11 +112,11 @@ const SENT: u8 = 7;
 const SUM: u8 = 0;
 const LIST: u8 = 1;
 const ANSWER: u8 = 2;
-/// Set with one of these: the range begins elsewhere than where the one before it ended.
+/// A flag on the tags above: the range does not begin where the previous one ended.
 const APART: u8 = 4;
 
 impl ReconcileMessage {
-    /// The one encoding.
+    /// Returns the canonical encoding.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -153,10 +153,10 @@ impl ReconcileMessage {
         bytes
     }
 
-    /// Reads a message.
+    /// Decodes a message.
     ///
     /// # Errors
-    /// [`NotAMessage`] when these are not the bytes of one.
+    /// [`NotAMessage`] if the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, NotAMessage> {
         if bytes.len() > MAX_MESSAGE {
             return Err(NotAMessage);
@@ -184,7 +184,7 @@ impl ReconcileMessage {
             WAITING => Self::Waiting(read_waiting(reader)?),
             TURN => {
                 let flags = reader.byte()?;
-                // What goes on has not left anything for later yet.
+                // A turn that continues cannot also have ranges left for the next turn.
                 if flags > 2 {
                     return None;
                 }
@@ -259,7 +259,7 @@ impl Entry {
         Some(Self { span, what })
     }
 
-    /// No fewer bytes than it takes, wherever it stands.
+    /// An upper bound on the encoded size, at any position.
     pub(super) fn most_bytes(&self) -> usize {
         let edge = |edge: Edge| match edge {
             Edge::At(_, id) if id.0 == [0; 32] => 11,
@@ -284,7 +284,7 @@ impl What {
         }
     }
 
-    /// Whether the other side must say something in return, be it silence.
+    /// Whether the other side must respond, if only by silence.
     pub(super) const fn is_question(&self) -> bool {
         match self {
             Self::Sum(_) | Self::List(_) => true,

@@ -1,19 +1,20 @@
-//! How two sites agree on the records of a scope.
+//! Reconciliation of the records of a scope between two sites.
 //!
-//! The items of a scope are the times and ids of its records, ascending ([`Items`]). Two sites that hold the same find
-//! out with one hash ([`DayHashes`]). When they don't, they compare sums over ranges, split what is unequal, and list
-//! what is small (Meyer, "Range-Based Set Reconciliation", 2023), until each knows which of its records the other lacks.
-//! Those it sends, newest first. There is no horizon: a newcomer is a site whose ranges are empty, and gets them whole.
+//! The items of a scope are the times and ids of its records, ascending ([`Items`]). Two sites with equal sets detect
+//! that with one hash ([`DayHashes`]). Otherwise they compare sums over ranges, split unequal ranges and list small
+//! ones (Meyer, "Range-Based Set Reconciliation", 2023), until each knows which of its records the other lacks. It
+//! sends those newest first. There is no horizon: a new site has empty ranges and receives them whole.
 //!
-//! - [`overview`] finds which of many scopes differ; [`Meetings`] says with whom to reconcile at the same time.
-//! - [`Session`] is the machine a connection holds: scopes in order, each in one run, the messages, what to send.
-//! - A run is keyed with nonces of both sides, so that nobody can write records whose sums or short ids collide. What
-//!   collides all the same is found by the next run, under other nonces.
-//! - Everything a peer sends is bounded: bytes of a message, messages and ranges of a turn, turns of a run, runs of a
-//!   scope. What a run can't cover it leaves to the next, and says so ([`Tally::partial`]).
+//! - [`overview`] finds which of many scopes differ. [`Meetings`] limits concurrent exchanges.
+//! - [`Session`] is the state machine of a connection. It reconciles scopes in order, one run each, and decides which
+//!   messages and records to send.
+//! - A run is keyed with nonces from both sides, so that nobody can craft records whose sums or short ids collide. The
+//!   next run, with other nonces, finds chance collisions.
+//! - All peer input is bounded: bytes per message, messages and ranges per turn, turns per run, runs per scope. A run
+//!   leaves what it cannot cover to the next, and reports that ([`Tally::partial`]).
 //!
-//! No I/O, no clock, no randomness here: a session draws its nonces from a seed that is given to it, and a peer that
-//! falls silent is for the caller's timers. State lives in [`Session`] and [`DayHashes`] only.
+//! A session draws its nonces from the seed it is given, and the caller must time out silent peers. All state lives in
+//! [`Session`] and [`DayHashes`].
 
 mod days;
 mod index;
@@ -48,7 +49,7 @@ pub const MAX_MESSAGE: usize = 64 * 1024;
 /// Most messages of a turn.
 pub const MAX_TURN_MESSAGES: u32 = 8;
 
-/// Most ranges a turn speaks of.
+/// The most ranges in a turn.
 pub const MAX_TURN_ENTRIES: usize = 16 * 1024;
 
 /// Turns of both sides together after which a run ends with what it has found.
@@ -60,13 +61,13 @@ pub const MAX_OPEN: usize = 32 * 1024;
 /// Most short ids in one list.
 pub const MAX_LIST: usize = 256;
 
-/// Most waiting ids named in a run; only the oldest are when there are more, and the others may be sent in vain.
+/// The most waiting ids listed in a run. With more, only the oldest are listed, and the others may be sent needlessly.
 pub const MAX_WAITING: usize = 256;
 
 /// Most single records remembered for sending in one run; the oldest beyond are left to a later run.
 pub const MAX_SINGLES: usize = 64 * 1024;
 
-/// How often a run is repeated that found nothing although the roots differ.
+/// The most repeats of a run that found nothing although the roots differ.
 pub const MAX_REPEATS: u32 = 2;
 
 /// Most scopes of a session.

@@ -1,6 +1,7 @@
-//! What the peer of a run lacks, to be sent newest first, but for those by which the others are judged.
+//! The queue of items that the peer of a run lacks. They are sent newest first, after those needed to validate the
+//! rest.
 //!
-//! [`Outbox`] owns single items and whole ranges; ranges are read when they are sent, so a newcomer costs no memory.
+//! [`Outbox`] holds single items and whole ranges. Ranges are read only when sent, so a new site costs no memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,14 +11,14 @@ use super::items::{Edge, Item, Items, Span};
 
 /// Items the peer lacks.
 pub(super) enum Lot {
-    /// These.
+    /// The listed items.
     Few(Vec<Item>),
     /// All of a range except those it has.
     Range { span: Span, except: Vec<Item> },
 }
 
 impl Lot {
-    /// How many items it takes memory for.
+    /// The number of items held in memory.
     pub(super) fn remembers(&self) -> usize {
         match self {
             Self::Few(items) => items.len(),
@@ -29,10 +30,10 @@ impl Lot {
 #[derive(Default)]
 pub(super) struct Outbox {
     singles: BTreeSet<Item>,
-    /// Low edges and high edges, apart from each other.
+    /// Disjoint ranges, from low edge to high edge.
     ranges: BTreeMap<Edge, Edge>,
     except: BTreeSet<Item>,
-    /// Something did not find room.
+    /// Whether items were dropped at the limit.
     pub(super) overflowed: bool,
 }
 
@@ -55,7 +56,7 @@ impl Outbox {
         }
     }
 
-    /// Ranges are kept apart, so that nothing is sent twice whatever a peer asks for.
+    /// Adds a range, keeping ranges disjoint so that nothing is sent twice, whatever a peer requests.
     fn merge(&mut self, span: Span) {
         let (mut low, mut high) = (span.low(), span.high());
         let touching: Vec<(Edge, Edge)> = self
@@ -72,7 +73,7 @@ impl Outbox {
         self.ranges.insert(low, high);
     }
 
-    /// Takes those of these out of it that the peer lacks.
+    /// Removes and returns the items of `ahead` that the peer lacks.
     pub(super) fn take_ahead(&mut self, ahead: &[Item], index: &Index, items: &dyn Items) -> Vec<Item> {
         let mut taken = Vec::new();
         for item in ahead {
@@ -133,7 +134,7 @@ mod tests {
         let span = Span::new(items[5].into(), items[10].into()).unwrap();
         outbox.put(Lot::Range { span, except: vec![items[7]] });
         outbox.put(Lot::Few(vec![items[20], items[21]]));
-        // Waiting at the peer, held by it, not asked for, not here: none of these is sent.
+        // Not sent: items that wait at the peer, that it has, that it did not request, or that are not here.
         let unknown = (HybridTime(8), RecordId([9; 32]));
         let ahead = [items[5], items[6], items[7], items[3], items[10], unknown, items[20]];
         assert_eq!(outbox.take_ahead(&ahead, &index, &items), [items[5], items[20]]);

@@ -1,9 +1,9 @@
-//! Which of many scopes differ, before any of them is reconciled.
+//! Detection of the scopes that differ, before any is reconciled.
 //!
-//! Two sites that agree on everything find out with one hash over the roots of all scopes both may hold, however many
-//! there are. Else they find the scopes: at once when there are few, by buckets when there are many. Only those go through
-//! a [`Session`](super::Session). Both sides list what they hold *and the other may*: so neither learns the name of a
-//! scope it has no right to, and one that only one of them holds shows. Pure functions; no state.
+//! Two sites that agree on everything detect that with one hash over the roots of all scopes both may hold. Otherwise
+//! they find the differing scopes, directly if there are few and by buckets if there are many. Only those go through a
+//! [`Session`](super::Session). Each side lists the scopes that it holds *and the other may hold*. So neither learns
+//! the name of a scope it has no right to, and a scope that only one holds is still found.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::{MAX_MESSAGE, MAX_SCOPES, Nonce, NotAMessage, Root};
 use crate::canonical;
 use crate::record::ScopeId;
 
-/// Up to so many scopes are listed without asking for buckets first.
+/// The most scopes that are listed without comparing buckets first.
 const FEW: usize = 64;
 
 const BUCKETS: usize = 64;
@@ -31,9 +31,9 @@ type Tag = [u8; 8];
 enum Part {
     /// All scopes as one hash.
     All { nonce: [u8; 16], hash: [u8; 32] },
-    /// The same here.
+    /// The hashes are equal.
     Equal,
-    /// Not the same: the hash of each bucket.
+    /// The hashes differ. Holds the hash of each bucket.
     Buckets(Vec<Tag>),
     /// List the scopes of these buckets.
     List { nonce: [u8; 16], buckets: u64 },
@@ -41,12 +41,12 @@ enum Part {
     Scopes { buckets: u64, scopes: Vec<(ScopeId, Tag)> },
 }
 
-/// What the asking side does next.
+/// The initiator's next step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OverviewStep {
     /// Send this and wait for the answer.
     Ask(Vec<u8>),
-    /// These scopes differ, in the order of their ids; none: all is equal.
+    /// The differing scopes, in id order. Empty if all are equal.
     Differ(Vec<ScopeId>),
 }
 
@@ -58,7 +58,7 @@ fn tag(nonce: [u8; 16], root: &Root) -> Tag {
     tag
 }
 
-/// Ids of scopes are hashes: any bits of them are as good.
+/// Scope ids are hashes, so any of their bits will do.
 fn bucket(scope: &ScopeId) -> usize {
     usize::from(scope.0[0]) % BUCKETS
 }
@@ -90,10 +90,10 @@ pub fn ask(roots: &Roots, nonce: Nonce) -> Vec<u8> {
     canonical::encode(&Part::All { nonce: nonce.0, hash: hash(roots.iter()) })
 }
 
-/// Answers a message of the asking side.
+/// Responds to a message from the initiator.
 ///
 /// # Errors
-/// [`NotAMessage`], also for one that only the answering side sends.
+/// [`NotAMessage`], also for a message that only the responder sends.
 pub fn answer(message: &[u8], roots: &Roots) -> Result<Vec<u8>, NotAMessage> {
     let part = match decode(message)? {
         Part::All { hash: theirs, .. } if theirs == hash(roots.iter()) => Part::Equal,
@@ -107,7 +107,7 @@ pub fn answer(message: &[u8], roots: &Roots) -> Result<Vec<u8>, NotAMessage> {
 
 fn scopes(nonce: [u8; 16], mut buckets: u64, roots: &Roots) -> Part {
     let asked = |buckets: u64, scope: &ScopeId| buckets >> bucket(scope) & 1 == 1;
-    // Whole buckets as far as they fit: what is not listed in a bucket that is, is not held.
+    // List only whole buckets, since a scope missing from a listed bucket counts as not held.
     while buckets.count_ones() > 1 && roots.keys().filter(|scope| asked(buckets, scope)).count() > MAX_LISTED {
         buckets &= buckets - 1;
     }
@@ -116,10 +116,10 @@ fn scopes(nonce: [u8; 16], mut buckets: u64, roots: &Roots) -> Part {
     Part::Scopes { buckets, scopes }
 }
 
-/// Takes an answer. `nonce` and `roots` are those of [`ask`].
+/// Handles a response. `nonce` and `roots` are those passed to [`ask`].
 ///
 /// # Errors
-/// [`NotAMessage`], also for one that only the asking side sends, or that contradicts itself.
+/// [`NotAMessage`], also for a message that only the initiator sends, or that contradicts itself.
 pub fn conclude(message: &[u8], roots: &Roots, nonce: Nonce) -> Result<OverviewStep, NotAMessage> {
     match decode(message)? {
         Part::Equal => Ok(OverviewStep::Differ(Vec::new())),
@@ -127,7 +127,8 @@ pub fn conclude(message: &[u8], roots: &Roots, nonce: Nonce) -> Result<OverviewS
             let own = buckets(nonce.0, roots);
             let unequal = (0..BUCKETS).filter(|&number| own.get(number) != theirs.get(number));
             let buckets = unequal.fold(0, |buckets: u64, number| buckets | 1 << number);
-            // Equal buckets under unequal hashes: they changed meanwhile, or tags collided. The next time.
+            // The buckets match but the hashes did not: the roots changed meanwhile, or tags collided. Leave it to the
+            // next exchange.
             if buckets == 0 {
                 return Ok(OverviewStep::Differ(Vec::new()));
             }

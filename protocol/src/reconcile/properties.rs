@@ -1,4 +1,4 @@
-//! What holds of any two sets.
+//! Property tests over arbitrary pairs of sets.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ fn sorted(items: impl IntoIterator<Item = Item>) -> Vec<Item> {
     items.into_iter().collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// Sessions until both hold the same. Each that ends without must have said so.
+/// Runs sessions until both sets are equal. A session that leaves them unequal must have reported that.
 fn meet_until_equal(sites: &mut [Site; 2], paces: [ReconcileSizes; 2]) -> usize {
     for round in 0..100_u8 {
         let traffic = meet(sites, pair(&[SCOPE], &[SCOPE], paces, round));
@@ -39,7 +39,7 @@ fn meet_until_equal(sites: &mut [Site; 2], paces: [ReconcileSizes; 2]) -> usize 
         assert!(traffic.records.iter().all(|records| records.is_sorted_by(|a, b| a > b)), "newest first");
         sent.sort_unstable();
         assert!(sent.is_sorted_by(|a, b| a < b), "nothing is sent twice, nor both ways");
-        // Turns, of at most so many messages, and what stands around them.
+        // The limits on turns and messages per turn, plus the opening and closing messages.
         assert!(traffic.messages <= MAX_TURNS as usize * MAX_TURN_MESSAGES as usize + 8);
         if sites[0].items_of(&SCOPE) == sites[1].items_of(&SCOPE) {
             return usize::from(round) + 1;
@@ -62,7 +62,7 @@ proptest! {
         meet_until_equal(&mut sites, paces);
         prop_assert_eq!(sites[0].items_of(&SCOPE), &union);
         prop_assert_eq!(sites[1].items_of(&SCOPE), &union);
-        // Whoever begins.
+        // The same holds if the other side initiates.
         let mut sites = [site(&right), site(&left)];
         meet_until_equal(&mut sites, paces);
         prop_assert_eq!(sites[0].items_of(&SCOPE), &union);
@@ -129,7 +129,7 @@ fn scopes_come_in_order_and_only_those_both_may_see() {
 
 #[test]
 fn what_arrives_during_a_run_is_left_to_the_next() {
-    // The meeting takes records in at the end of a run only; a third site's record comes between two.
+    // The harness ingests records only at the end of a run. A third site's record arrives between two runs.
     let all: Vec<Item> = (0..500).map(|n| item(n << 30, n)).collect();
     let mut sites = [Site::of(all[..300].to_vec()), Site::of(all[200..400].to_vec())];
     meet_once(&mut sites);

@@ -1,8 +1,8 @@
-//! One run over one scope, from the key on: turns of ranges until both know what the other lacks.
+//! One run over one scope, once the key is agreed: turns of ranges until each side knows what the other lacks.
 //!
-//! [`Run`] owns what one side has to say and what it waits for. The two take turns. A turn asks (a sum, a list) or
-//! answers a list; a sum is split by the side that finds its own to be another, or listed when it has few items there.
-//! A turn is the last when it asks nothing and neither side has anything left to ask; both can tell.
+//! [`Run`] holds one side's pending output and the responses it expects. The sides alternate. A turn asks (with a sum
+//! or a list) or answers a list. A side whose own sum differs splits the range, or lists it if it has few items there.
+//! A turn is the last if it asks nothing and neither side has anything left to ask, which both can detect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +12,13 @@ use super::message::{Entry, ReconcileMessage, Short, Turn, What};
 use super::outbox::{Lot, Outbox};
 use super::{MAX_LIST, MAX_MESSAGE, MAX_OPEN, MAX_SINGLES, MAX_TURN_ENTRIES, MAX_TURN_MESSAGES, MAX_TURNS};
 
-/// How large this side makes what it sends. Others may choose otherwise; what they may send is limited by the constants
-/// of this module, which these never exceed.
+/// Size settings for this side's output. Peers may choose others. The constants of this module limit what any side may
+/// send, and these never exceed them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReconcileSizes {
-    /// A range of at most so many items is listed, at most [`MAX_LIST`].
+    /// The most items in a range that is listed rather than split. At most [`MAX_LIST`].
     pub list: usize,
-    /// A larger one is split into so many, at least 2.
+    /// The number of parts a larger range is split into, at least 2.
     pub branch: usize,
     /// Bytes of a message, unless one range needs more; at most [`MAX_MESSAGE`].
     pub message: usize,
@@ -37,7 +37,7 @@ impl Default for ReconcileSizes {
 }
 
 impl ReconcileSizes {
-    /// Within what both sides can take.
+    /// Clamps the sizes to the protocol limits.
     pub(super) fn within_limits(self) -> Self {
         Self {
             list: self.list.clamp(1, MAX_LIST),
@@ -50,13 +50,13 @@ impl ReconcileSizes {
     }
 }
 
-/// Why a session ended: each is the peer's fault.
+/// A protocol violation by the peer, which ends the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// Not a message.
+    /// A malformed message.
     #[error("the peer sent an unreadable message")]
     Encoding,
-    /// A message that makes no sense now.
+    /// A message that is invalid in the current state.
     #[error("the peer sent a message out of order")]
     OutOfOrder,
     /// A turn longer than allowed.
@@ -65,7 +65,7 @@ pub enum Fault {
     /// It asked about a range twice.
     #[error("the peer asked twice about the same range")]
     Overlap,
-    /// An answer to what was not asked.
+    /// An unsolicited answer.
     #[error("the peer sent an unrequested answer")]
     NotAsked,
     /// A list left without an answer.
@@ -76,20 +76,20 @@ pub enum Fault {
     TooManyRuns,
 }
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Records handed out for sending.
     pub sent: u64,
     /// Records the peer announced, or this side asked for.
     pub coming: u64,
-    /// A limit was reached: there is more for a later run.
+    /// Whether a limit was reached, leaving work for a later run.
     pub partial: bool,
-    /// Waiting ids were named by a side, so the sets may rightly differ.
+    /// Whether either side listed waiting ids, so that the sets may legitimately differ.
     pub waiting: bool,
 }
 
-/// What comes next.
+/// The next step of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
     Listen,
@@ -118,9 +118,9 @@ pub(super) struct Run {
     /// Lists this side sent, low to high edge.
     listed: BTreeMap<Edge, Edge>,
     turns: u32,
-    /// Of the turn being heard: messages, ranges, whether it asked.
+    /// The message count and range count of the incoming turn, and whether it asked anything.
     heard: (u32, usize, bool),
-    /// What each side said of itself at the end of its last turn.
+    /// Whether each side had ranges left at the end of its last turn.
     said_open: bool,
     peer_open: bool,
     pub(super) outbox: Outbox,
@@ -148,22 +148,22 @@ impl Run {
         }
     }
 
-    /// This side begins, with everything.
+    /// Starts the run on this side, with the full range.
     pub(super) fn begin(&mut self) {
         self.unequal.insert(Edge::START, Edge::End);
     }
 
-    /// The peer has nothing: as if it had sent an empty list of everything.
+    /// Handles an empty peer, as if it had sent an empty list for the full range.
     pub(super) fn peer_is_empty(&mut self, items: &dyn Items) -> Result<(), Fault> {
         self.hear_list(Span::ALL, &[], items)
     }
 
-    /// This side has nothing, and said so.
+    /// Notes that this side announced an empty set.
     pub(super) fn said_empty(&mut self) {
         self.listed.insert(Edge::START, Edge::End);
     }
 
-    /// Takes a message of the peer's turn.
+    /// Handles a message of the peer's turn.
     pub(super) fn hear(&mut self, turn: Turn, items: &dyn Items) -> Result<Next, Fault> {
         let (messages, entries, asked) = &mut self.heard;
         *messages += 1;
@@ -189,10 +189,10 @@ impl Run {
         self.after_turn(asked || turn.open || self.said_open, Next::Speak)
     }
 
-    /// What follows when a turn is over.
+    /// Returns the next step after a turn.
     fn after_turn(&mut self, more: bool, next: Next) -> Result<Next, Fault> {
         if !more {
-            // Whoever has nothing left has answered everything.
+            // A peer with nothing left must have answered every list.
             return if self.listed.is_empty() { Ok(Next::Settled) } else { Err(Fault::Unanswered) };
         }
         if self.turns < self.pace.turns {
@@ -244,7 +244,7 @@ impl Run {
                     wanted += 1;
                 }
             }
-            // Whichever is less to remember.
+            // Use the form that takes less memory.
             let few = extras <= common.len() as u64;
             (extras, if few { Lot::Few(extra) } else { Lot::Range { span, except: common } })
         };
@@ -284,7 +284,7 @@ impl Run {
         Ok(())
     }
 
-    /// This side's turn.
+    /// Builds this side's turn.
     pub(super) fn speak(&mut self, items: &dyn Items) -> Result<(Vec<ReconcileMessage>, Next), Fault> {
         let mut pages = Pages::new(self.pace);
         while let Some((low, answer)) = self.answers.pop_last() {
@@ -345,7 +345,7 @@ impl Run {
         parts.into_iter().map(|(span, sum)| Entry { span, what: What::Sum(sum) }).collect()
     }
 
-    /// Those of these that the peer lacks, to be sent before all others.
+    /// Takes the items of `ahead` that the peer lacks, to be sent first.
     pub(super) fn take_ahead(&mut self, ahead: &[Item], items: &dyn Items) -> Vec<Item> {
         let batch = self.outbox.take_ahead(ahead, &self.index, items);
         self.tally.sent += batch.len() as u64;
@@ -359,21 +359,21 @@ impl Run {
         batch
     }
 
-    /// What it came to.
+    /// The result of the run.
     pub(super) fn tally(&self) -> Tally {
         Tally { partial: self.tally.partial || self.outbox.overflowed, ..self.tally }
     }
 }
 
 fn check_apart<T>(ranges: &BTreeMap<Edge, T>, span: Span, high: impl Fn(&T) -> Edge) -> Result<(), Fault> {
-    // They are apart among themselves, so the last that begins below the end tells.
+    // The ranges are disjoint, so only the last one that begins below the end needs checking.
     match ranges.range(..span.high()).next_back() {
         Some((_, last)) if high(last) > span.low() => Err(Fault::Overlap),
         Some(_) | None => Ok(()),
     }
 }
 
-/// The messages of a turn while they fill.
+/// A builder for the messages of a turn.
 struct Pages {
     pace: ReconcileSizes,
     full: Vec<Vec<Entry>>,
@@ -390,13 +390,13 @@ impl Pages {
         Self { pace, full: Vec::new(), groups: Vec::new(), bytes: 0, entries: 0 }
     }
 
-    /// Takes a group that is below all before it, or says that the turn is full. The first always finds room.
+    /// Adds a group that lies below all earlier ones, or fails if the turn is full. The first group always fits.
     fn put(&mut self, group: Vec<Entry>) -> Result<(), Full> {
         let bytes: usize = group.iter().map(Entry::most_bytes).sum();
         if self.entries + group.len() > MAX_TURN_ENTRIES {
             return Err(Full);
         }
-        // Two more are for what stands before the ranges.
+        // Two more bytes for the header.
         if self.bytes + bytes + 2 > self.pace.message {
             self.turn_page();
         }

@@ -1,7 +1,7 @@
-//! Several scopes with one peer, one run after the other.
+//! Reconciliation of several scopes with one peer, one run at a time.
 //!
-//! [`Session`] owns the agenda, the nonces and the run that is on. One side initiates and walks its list; the other
-//! answers for the scopes its list holds, and says "not yours" for every other, whether it exists or not.
+//! [`Session`] owns the agenda, the nonces and the current run. The initiator walks its list of scopes. The responder
+//! answers for the scopes in its own list, and replies "not yours" for every other, whether or not it exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,75 +13,75 @@ use super::run::{Fault, Next, ReconcileSizes, Run, Tally};
 use super::{MAX_REPEATS, MAX_SCOPES, MAX_WAITING};
 use crate::record::{MeshId, ScopeId};
 
-/// What a site holds, as a session reads it.
+/// A session's read access to a site's records.
 pub trait Scopes {
     /// The root of a scope, of the same items as [`Scopes::items`].
     fn root(&self, scope: &ScopeId) -> Root;
 
-    /// The items of a scope. They must not change from the first look until [`ReconcileEffect::Ended`]: what arrives
-    /// meanwhile is taken by later runs.
+    /// The items of a scope. They must not change from the first read until [`ReconcileEffect::Ended`]. Later runs
+    /// handle items that arrive meanwhile.
     fn items(&self, scope: &ScopeId) -> &dyn Items;
 
-    /// Items by which the others of a scope are judged, such as what its project is called. A peer that lacks them gets
-    /// them first: the rest comes newest first, and would all be judged twice. None, unless a store tells them apart.
+    /// The items needed to validate the others of a scope, such as its project's name. A peer that lacks them gets them
+    /// first, because the rest arrives newest first and would all be evaluated twice. Empty by default.
     fn ahead(&self, _: &ScopeId) -> &[Item] {
         &[]
     }
 
-    /// What is held outside the set, ascending, of which the oldest [`MAX_WAITING`] are named.
+    /// The waiting items, ascending. The oldest [`MAX_WAITING`] are listed to the peer.
     fn waiting(&self, scope: &ScopeId) -> Vec<Item>;
 }
 
-/// What a session wants done.
+/// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReconcileEffect {
-    /// Give this to the peer, in order.
+    /// Send these bytes to the peer, in order.
     Message(Vec<u8>),
-    /// Give these records to the peer, in this order, then call [`Session::sent`].
+    /// Send these records to the peer, in order, then call [`Session::sent`].
     Send {
-        /// Whose.
+        /// The scope of the records.
         scope: ScopeId,
         /// Newest first, at most [`ReconcileSizes::batch`]; before them those of [`Scopes::ahead`].
         items: Vec<Item>,
     },
     /// A run is over. The peer's records for it have arrived before, if messages and records come in order.
     Ended {
-        /// Over which scope.
+        /// The scope of the run.
         scope: ScopeId,
-        /// With what.
+        /// The outcome of the run.
         outcome: ReconcileOutcome,
     },
-    /// The initiator is through its agenda.
+    /// The initiator has completed its agenda.
     Finished,
-    /// The peer did wrong; the session is over.
+    /// The peer violated the protocol, which ends the session.
     Failed(Fault),
 }
 
-/// How a run ended.
+/// The outcome of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReconcileOutcome {
-    /// Both hold the same.
+    /// The sets are equal.
     Equal,
-    /// Something was found and sent, or left out and named.
+    /// Differences were found and sent, or were skipped and reported.
     Reconciled(Tally),
-    /// The roots differ and no range did. The initiator says so after repeats: the peer contradicts itself.
+    /// The roots differ but no range did. The initiator reports this after repeats: the peer contradicts itself.
     SameByRanges,
-    /// The peer does not show the scope to this site.
+    /// The peer does not share the scope with this site.
     NotYours,
 }
 
 enum State {
     Idle,
-    /// Opened, with this nonce and these waiting.
+    /// Opened the run with this nonce and these waiting items.
     Asked(Nonce, Vec<Item>),
     /// Answered "unequal" with this nonce, and waits for the names of the opener's waiting items.
     Answered(Open, Nonce),
     Running {
         run: Box<Run>,
         settled: bool,
-        /// All this side owed is sent.
+        /// This side has sent all its records.
         sent: bool,
-        /// The peer said the same.
+        /// The peer has sent all its records.
         peer_sent: bool,
     },
     Over,
@@ -92,19 +92,20 @@ pub struct Session {
     pub(super) pace: ReconcileSizes,
     seed: [u8; 32],
     drawn: u64,
-    /// What the initiator goes through; nothing for the other side.
+    /// The initiator's scopes, in order. Empty for the responder.
     agenda: Vec<ScopeId>,
-    /// What the other side answers for, and how many runs it was asked for; nothing for the initiator.
+    /// The responder's scopes, with the number of runs requested for each. Empty for the initiator.
     allowed: BTreeMap<ScopeId, u32>,
     initiates: bool,
     at: usize,
     repeats: u32,
-    /// The scope of the run that is on.
+    /// The scope of the current run.
     scope: ScopeId,
     state: State,
 }
 
-/// The order in which scopes are reconciled: trust, by which all else is judged, what concerns every site, and projects.
+/// Returns the scopes in reconciliation order: trust, which validates all else, then the mesh-wide scope, then
+/// projects.
 #[must_use]
 pub fn agenda(mesh: &MeshId, projects: &[ScopeId]) -> Vec<ScopeId> {
     let mut seen = BTreeSet::new();
@@ -113,13 +114,14 @@ pub fn agenda(mesh: &MeshId, projects: &[ScopeId]) -> Vec<ScopeId> {
 }
 
 impl Session {
-    /// The side that begins: scopes both may see, in order. The seed must be random and never used before.
+    /// Creates the initiator for the scopes both sides may see, in order. The seed must be random and never used
+    /// before.
     #[must_use]
     pub fn initiate(agenda: Vec<ScopeId>, seed: [u8; 32], pace: ReconcileSizes) -> Self {
         Self::new(agenda, Vec::new(), true, seed, pace)
     }
 
-    /// The side that answers, for the scopes this peer may see.
+    /// Creates the responder for the scopes this peer may see.
     #[must_use]
     pub fn respond(allowed: Vec<ScopeId>, seed: [u8; 32], pace: ReconcileSizes) -> Self {
         Self::new(Vec::new(), allowed, false, seed, pace)
@@ -149,8 +151,8 @@ impl Session {
         effects
     }
 
-    /// Takes a message of the peer. After [`ReconcileEffect::Failed`] or [`ReconcileEffect::Finished`] everything is
-    /// ignored.
+    /// Handles a message from the peer. Everything is ignored after [`ReconcileEffect::Failed`] or
+    /// [`ReconcileEffect::Finished`].
     pub fn receive(&mut self, message: &[u8], scopes: &dyn Scopes) -> Vec<ReconcileEffect> {
         let mut effects = Vec::new();
         if matches!(self.state, State::Over) {
@@ -167,7 +169,7 @@ impl Session {
         effects
     }
 
-    /// The records of the last [`ReconcileEffect::Send`] are on their way: this asks for the next.
+    /// Confirms that the records of the last [`ReconcileEffect::Send`] were sent, and requests the next batch.
     pub fn sent(&mut self, scopes: &dyn Scopes) -> Vec<ReconcileEffect> {
         let mut effects = Vec::new();
         if let State::Running { settled: true, sent: false, .. } = self.state {
@@ -317,7 +319,7 @@ impl Session {
         Ok(())
     }
 
-    /// The ranges are settled: now the records.
+    /// Starts the transfer of records once the ranges are settled.
     fn settle(&mut self, run: Box<Run>, scopes: &dyn Scopes, effects: &mut Vec<ReconcileEffect>) {
         let (owes, expects) = (run.owes, run.tally.coming > 0);
         self.state = State::Running { run, settled: true, sent: !owes, peer_sent: !expects };
@@ -356,7 +358,7 @@ impl Session {
         let tally = run.tally();
         let nothing = tally == Tally::default();
         if nothing && self.initiates && self.repeats < MAX_REPEATS {
-            // Sums collided, or the peer lies. Under another key only the latter can be.
+            // Sums collided, or the peer lies. A repeat under another key rules out the collision.
             self.repeats += 1;
             self.open(scopes, effects);
             return;

@@ -1,12 +1,12 @@
-//! Bytes of messages: numbers, edges, and the one way to write each.
+//! The canonical wire encoding of numbers and edges.
 //!
-//! Compact and written by hand, because most of a run is edges: a time costs its significant bits above the edge before
-//! it. Reading takes any bytes, and refuses what writing would have written otherwise. No state beyond one message.
+//! It is compact and hand-written because most of a run is edges: a time costs only its significant bits above the
+//! previous edge. The reader handles arbitrary input and rejects non-canonical encodings.
 
 use super::items::{Edge, Item};
 use crate::record::{HybridTime, RecordId};
 
-/// After times with 0 to 63 zero bits at their end come edges with 1 to 32 bytes of an id.
+/// The first tag of the edges with 1 to 32 id bytes. Lower tags are times with 0 to 63 trailing zero bits.
 const WITH_ID: u8 = 64;
 const START: u8 = 254;
 const END: u8 = 255;
@@ -56,7 +56,7 @@ impl Reader<'_> {
             shift if shift < WITH_ID => {
                 let steps = (time_of(base)? >> shift).checked_add(self.number()?)?;
                 let time = steps << shift;
-                // Not lost above, and odd: else another shift would be the one.
+                // Reject overflow and even values, whose canonical form has another shift.
                 if time >> shift != steps || steps & 1 == 0 {
                     return None;
                 }

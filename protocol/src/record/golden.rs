@@ -14,7 +14,7 @@ const TIMES: (Timestamp, Timestamp) = (Timestamp(5), Timestamp(300));
 
 type Row = (RecordKind, Value, Vec<u8>);
 
-/// Words of a row: `0a` is a byte, `0a*32` repeats it, `'text` is a length and that text.
+/// Decodes a row: `0a` is a byte, `0a*32` repeats it, `'text` is a length followed by that text.
 pub(super) fn bytes(words: &str) -> Vec<u8> {
     let word = |word: &str| match word.strip_prefix('\'') {
         Some(text) => [&[text.len() as u8], text.as_bytes()].concat(),

@@ -1,7 +1,7 @@
-//! What records say of people, programs and what they may do.
+//! Record values for users, robots and their permissions.
 //!
-//! Names are keys of records, so two of one name are versions of one thing. Ids are small positive numbers that clients
-//! of administration see (`i32`); they are part of what is said and are never given out twice by one node.
+//! Names are record keys, so two records with one name are versions of one thing. Ids are small positive numbers that
+//! administration clients see (`i32`). They are part of the value, and one node never issues the same id twice.
 
 mod access_key;
 mod label;

@@ -1,4 +1,4 @@
-//! A version that knows more fields beside one that knows fewer.
+//! Compatibility tests between versions that know more and fewer fields.
 
 use proptest::prelude::*;
 

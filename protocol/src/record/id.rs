@@ -1,4 +1,4 @@
-//! Names that are hashes, and the numbers a record is counted by.
+//! Hash-based identifiers, and the positions of records.
 
 use std::fmt;
 use std::str::FromStr;
@@ -29,7 +29,7 @@ macro_rules! hash_name {
 }
 
 hash_name! {
-    /// The name of a record: the hash of its header. The signature is not part of it.
+    /// The id of a record: the hash of its header, without the signature.
     RecordId
 }
 
@@ -44,11 +44,11 @@ hash_name! {
 }
 
 hash_name! {
-    /// What is reconciled, granted and shown as one: the trust of a mesh, its mesh-wide settings, or one project.
+    /// The unit of reconciliation, grants and visibility: the trust of a mesh, its mesh-wide settings, or one project.
     ScopeId
 }
 
-/// A text that is no name of a record.
+/// The error for a string that is not a record id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a record is named by 64 hexadecimal digits")]
 pub struct NotARecordId;
@@ -57,14 +57,14 @@ impl FromStr for RecordId {
     type Err = NotARecordId;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        // Only as it is shown: one record has one name.
+        // Accept only the displayed form, so that a record has one id string.
         let is_ours = |hash: &blake3::Hash| hash.to_hex().as_str() == text;
         blake3::Hash::from_hex(text).ok().filter(is_ours).map(|hash| Self(*hash.as_bytes())).ok_or(NotARecordId)
     }
 }
 
 impl RecordId {
-    /// No record: what a root names as its grant.
+    /// The null id, which a root uses as its grant.
     pub const NONE: Self = Self([0; 32]);
 
     /// The id of the record with this encoded header.
@@ -91,44 +91,44 @@ impl MeshId {
 }
 
 impl ScopeId {
-    /// Where grants and revocations stand: every site holds it, and reconciles it first.
+    /// The scope of grants and revocations. Every site holds it and reconciles it first.
     #[must_use]
     pub fn trust(mesh: &MeshId) -> Self {
         Self(hash("portolan scope trust 1", &[&mesh.0]))
     }
 
-    /// Where settings stand that concern every site.
+    /// The scope of settings that concern every site.
     #[must_use]
     pub fn mesh_wide(mesh: &MeshId) -> Self {
         Self(hash("portolan scope mesh-wide 1", &[&mesh.0]))
     }
 
-    /// Where stands what is known of people and is no matter of every site. It belongs to no project, so only a site that is
-    /// for everything may hold it.
+    /// The scope of personal data that only some sites receive. It belongs to no project, so only a site whose grant
+    /// covers everything may hold it.
     #[must_use]
     pub fn personal(mesh: &MeshId) -> Self {
         Self(hash("portolan scope personal 1", &[&mesh.0]))
     }
 
-    /// The scope of one life of a project. It binds the name: whoever shows the nonce proves which project it is, and
-    /// nobody can open one project's scope under another's name, whatever rights they have there. The nonce is random,
-    /// so the id tells nothing to those who don't hold the project.
+    /// The scope of one incarnation of a project. It commits to the name: presenting the nonce proves which project it
+    /// is, and nobody can open one project's scope under another's name, whatever their rights there. The nonce is
+    /// random, so the id reveals nothing to sites that do not hold the project.
     #[must_use]
     pub fn project(mesh: &MeshId, name: &ProjectName, nonce: &[u8; 16]) -> Self {
         Self(hash("portolan scope project 1", &[&mesh.0, nonce, name.as_str().as_bytes()]))
     }
 }
 
-/// One life of a node's counter: a random number drawn whenever the node may have lost sight of what it wrote.
+/// An epoch of a node's record counter: a random number drawn whenever the node may have lost track of its own writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Incarnation(pub u64);
 
-/// Where a record stands among those of its author.
+/// The position of a record among those of its author.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Position {
-    /// Which life of the author's counter.
+    /// The incarnation of the author's counter.
     pub incarnation: Incarnation,
-    /// The place in it, from 1.
+    /// The sequence number in it, from 1.
     pub seq: u64,
 }
 

@@ -1,4 +1,4 @@
-//! What a record may speak about, and what its author needs for it.
+//! Record kinds and keys, and the permissions that authors need.
 
 use std::fmt;
 
@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Digest, RepositoryName, Tag};
 
-/// Most bytes of a key: a repository name, a tag and what separates them fit twice.
+/// The longest key in bytes: room for twice a repository name, a separator and a tag.
 pub const MAX_KEY: usize = 1024;
 
-/// What a record speaks about. Numbers this version does not know are kept and handed on.
+/// The kind of a record. Records of unknown kinds are stored and forwarded.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RecordKind(pub u16);
 
-/// What a grant can allow its holder to do to a scope.
+/// An action on a scope that a grant can permit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum GrantAction {
     /// Receive and serve.
@@ -24,9 +24,9 @@ pub enum GrantAction {
     Tag,
     /// Delete tags and manifests.
     Delete,
-    /// Tell what an upstream's tag names.
+    /// Record the target of an upstream tag.
     Observe,
-    /// Tell what a scan found.
+    /// Record scan results.
     Scan,
     /// Write projects, members, policies, denials.
     Administer,
@@ -35,14 +35,14 @@ pub enum GrantAction {
 }
 
 impl RecordKind {
-    /// Whether it goes ahead of all others: what ends a right must not wait behind what somebody pushes.
+    /// Whether the kind is sent before all others. A record that revokes a right must not queue behind pushes.
     #[must_use]
     pub const fn is_urgent(self) -> bool {
         matches!(self, Self::REVOCATION | Self::SUSPENSION | Self::DENIAL)
     }
 
-    /// Whether concurrent versions are shown to people. Two pushes of a manifest say the same, and what sites observed
-    /// or wait for needs no decision.
+    /// Whether concurrent versions are shown to users as conflicts. Two pushes of a manifest are equivalent, and
+    /// observations and pending tags need no decision.
     #[must_use]
     pub const fn can_conflict(self) -> bool {
         !matches!(
@@ -73,13 +73,13 @@ impl fmt::Debug for RecordKind {
     }
 }
 
-/// What a record speaks about within its scope and kind: at most [`MAX_KEY`] bytes. Versions of one key follow and
-/// contradict each other; versions of two never do.
+/// The subject of a record within its scope and kind, at most [`MAX_KEY`] bytes. Only versions of the same key
+/// supersede or conflict with each other.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RecordKey(Vec<u8>);
 
 impl RecordKey {
-    /// The key of what a scope has one of: its project, the rules version.
+    /// The key of a singleton in a scope, such as its project or the rules version.
     #[must_use]
     pub const fn single() -> Self {
         Self(Vec::new())
@@ -91,13 +91,14 @@ impl RecordKey {
         (bytes.len() <= MAX_KEY).then_some(Self(bytes))
     }
 
-    /// A key of a name: of a member, a robot, a policy. Cut at [`MAX_KEY`] bytes, which no valid name reaches.
+    /// The key for the name of a member, robot or policy. It is truncated at [`MAX_KEY`] bytes, which no valid name
+    /// reaches.
     #[must_use]
     pub fn named(name: &str) -> Self {
         Self(name.as_bytes().iter().copied().take(MAX_KEY).collect())
     }
 
-    /// The key of a hash: of the node or record spoken about.
+    /// The key for the hash of a node or record.
     #[must_use]
     pub fn hash(hash: &[u8; 32]) -> Self {
         Self(hash.to_vec())
@@ -125,14 +126,14 @@ impl RecordKey {
         Self(key)
     }
 
-    /// The repository and the tag; `None` when it is no key of a tag.
+    /// Returns the repository and tag, or `None` if this is not a tag key.
     #[must_use]
     pub fn as_tag(&self) -> Option<(RepositoryName, Tag)> {
         let (repository, tag) = self.split()?;
         Some((repository, std::str::from_utf8(tag).ok()?.parse().ok()?))
     }
 
-    /// The repository and the digest; `None` when it is no key of a manifest.
+    /// Returns the repository and digest, or `None` if this is not a manifest key.
     #[must_use]
     pub fn as_manifest(&self) -> Option<(RepositoryName, Digest)> {
         let (repository, digest) = self.split()?;
@@ -143,7 +144,7 @@ impl RecordKey {
         let at = self.0.iter().position(|&byte| byte == 0)?;
         let text = std::str::from_utf8(&self.0[..at]).ok()?;
         let name: RepositoryName = text.parse().ok()?;
-        // Names are read in docker's short form, too: a second key of the same tag would be a topic beside it.
+        // Names also parse in Docker's short form. Reject it, or one tag would have two keys and two topics.
         (name.as_str() == text).then_some((name, &self.0[at + 1..]))
     }
 

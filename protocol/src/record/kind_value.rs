@@ -1,4 +1,4 @@
-//! The questions every kind of value has to answer, and what follows from the answers for all kinds.
+//! The rules that each kind of value defines, and the generic logic built on them.
 
 use super::value::Value;
 use super::{FormatLevel, MAX_VALUE, NumberedFields, RecordKind, ValueLayout};
@@ -16,7 +16,7 @@ pub trait OfKind: Sized {
     fn from_value(value: Value) -> Option<Self>;
 }
 
-/// The rules of one kind of value. All sites must give the same answers, so a released answer never changes.
+/// The rules of one kind of value. All sites must apply the same rules, so a released rule never changes.
 pub trait KindValue: ValueLayout + Clone {
     /// The level of the mesh from which the kind may be written.
     const SINCE: FormatLevel;
@@ -24,19 +24,19 @@ pub trait KindValue: ValueLayout + Clone {
     /// Whether a site may drop the large values of superseded versions.
     const TRIMMABLE: bool;
 
-    /// Whether a delete beats a concurrent edit. True for whatever gives access.
+    /// Whether a delete beats a concurrent edit. True for every kind that grants access.
     const DELETE_WINS: bool;
 
     /// Whether a new version is an edit, which keeps the unknown fields of the versions it follows. Otherwise every
     /// version is a statement of its own, like a push.
     const EDITED: bool;
 
-    /// What is in force while two versions conflict.
+    /// Returns the value in force while two versions conflict.
     #[must_use]
     fn stricter(earlier: Self, later: Self) -> Self;
 
-    /// What is in force when the value has a critical field that this version can't read. It withholds access, and must
-    /// not void or delete manifests: an upgrade has to be able to bring everything back.
+    /// Returns the value in force if it has a critical field that this version cannot read. The result withholds
+    /// access, but must not void or delete manifests: an upgrade must be able to restore everything.
     #[must_use]
     fn strictest(self) -> Self;
 
@@ -45,7 +45,7 @@ pub trait KindValue: ValueLayout + Clone {
         false
     }
 
-    /// Reads the value as this version is to act on it.
+    /// Decodes the value as this version must act on it.
     fn from_bytes(bytes: &[u8]) -> Result<Self, NotCanonical> {
         let (value, unknown) = Self::decode(bytes)?;
         Ok(if unknown.has_critical() { value.strictest() } else { value })
@@ -56,7 +56,7 @@ pub trait KindValue: ValueLayout + Clone {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NeedsNewerVersion;
 
-/// What conflicting heads come to, given in ascending rank; `None` is a delete.
+/// Merges conflicting heads, given in ascending rank. `None` is a delete.
 pub(super) fn settle<T: KindValue + OfKind>(heads: Vec<Option<Value>>) -> Option<Value> {
     let count = heads.len();
     let values: Vec<T> =
@@ -75,7 +75,8 @@ pub(super) fn level<T: KindValue>(bytes: Option<&[u8]>) -> FormatLevel {
     tags.map(|tag| declared(tag).unwrap_or(FormatLevel::NUMBERED_FIELDS)).fold(T::SINCE, Ord::max)
 }
 
-/// An edit with the unknown fields of the heads it follows, given in descending rank; `None` when there are none to add.
+/// Returns an edit with the unknown fields of the heads it follows, given in descending rank. `None` if there are none
+/// to add.
 pub(super) fn carry_over<T: KindValue>(
     edit: &[u8],
     heads: impl Iterator<Item = impl AsRef<[u8]>>,
@@ -86,8 +87,8 @@ pub(super) fn carry_over<T: KindValue>(
         if fields.0.contains_key(&tag) {
             continue;
         }
-        // The edit was made from the strictest reading, also if the field is known and only its content unreadable.
-        // Written down, that reading would replace the real value everywhere.
+        // The edit was based on the strictest reading, even if the field is known and only its content is unreadable.
+        // Writing it would replace the real value everywhere.
         if tag.is_critical() && !value.deletes() {
             return Err(NeedsNewerVersion);
         }

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::canonical::{self, NotCanonical};
 
-/// Which kinds, fields and rules a version understands. A release that adds any raises [`FormatLevel::CURRENT`] by one,
-/// except for an optional field that no view reads.
+/// The level of kinds, fields and rules that a version understands. A release that adds any raises
+/// [`FormatLevel::CURRENT`] by one, except for an optional field that no view reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FormatLevel(pub u32);
 
@@ -130,7 +130,7 @@ impl NumberedFields {
     }
 }
 
-/// How a type is laid out as the value of a record. Implemented by the macro `layout!`.
+/// The encoding of a type as a record value. The macro `layout!` implements it.
 pub trait ValueLayout: Sized {
     /// Its numbered fields.
     const FIELDS: DeclaredFields;
@@ -141,7 +141,7 @@ pub trait ValueLayout: Sized {
     /// Its bytes, including fields that this version does not know.
     fn encode_with(&self, unknown: NumberedFields) -> Vec<u8>;
 
-    /// Reads it as written, and returns the fields that this version can't read beside it.
+    /// Decodes the value as written. Also returns the fields that this version cannot read.
     fn decode(bytes: &[u8]) -> Result<(Self, NumberedFields), NotCanonical>;
 
     /// Its bytes.

@@ -1,7 +1,7 @@
-//! The one list of kinds: number, name, the right an author needs, and the type of the value.
+//! The list of record kinds: number, name, the permission an author needs, and the value type.
 //!
-//! [`Value`] and every choice by kind are generated from the list. A kind without a type is reserved: its records are
-//! kept and handed on, and their values are not read.
+//! [`Value`] and all dispatch by kind are generated from the list. A kind without a type is reserved: its records are
+//! stored and forwarded, and their values are not decoded.
 
 use super::kind_value::{self, NeedsNewerVersion};
 use super::{FormatLevel, GrantAction, KindValue, NumberedFields, OfKind, RecordKind, ValueLayout, governed, value};
@@ -86,10 +86,10 @@ macro_rules! kinds {
         }
 
         impl Value {
-            /// Reads a value as this version is to act on it: see [`KindValue::strictest`].
+            /// Decodes a value as this version must act on it: see [`KindValue::strictest`].
             ///
             /// # Errors
-            /// [`NotCanonical`]: the bytes are no value of this kind, which makes their record void.
+            /// [`NotCanonical`] if the bytes are not a value of this kind, which voids their record.
             pub fn read(kind: RecordKind, bytes: &[u8]) -> Result<Self, NotCanonical> {
                 match kind.0 {
                     $($($number => <$type>::from_bytes(bytes).map(Self::$variant),)?)*
@@ -108,7 +108,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// Its one encoding.
+            /// Returns the canonical encoding.
             #[must_use]
             pub fn encode(&self) -> Vec<u8> {
                 self.encode_with(NumberedFields::default())
@@ -131,7 +131,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// The numbered fields that its type declares and that have their defaults.
+            /// Counts the declared numbered fields that have their default values.
             #[cfg(test)]
             pub(super) fn unset_fields(&self) -> usize {
                 match self {
@@ -160,15 +160,15 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// A node is let in: with which rights, under which labels.
+    /// The admission of a node, with its rights and labels.
     GRANT = 1, "grant", Some(GrantAction::Issue) => Grant(trust::Grant);
-    /// A grant or a node ends, or ends in part.
+    /// The full or partial revocation of a grant or a node.
     REVOCATION = 2, "revocation", Some(GrantAction::Issue) => Revocation(trust::Revocation);
-    /// Records of a node that stand although it is declared compromised.
+    /// Records of a node that stay valid although it is declared compromised.
     ENDORSEMENT = 3, "endorsement", Some(GrantAction::Issue) => Endorsement(trust::Endorsement);
-    /// An authority stops another until the root speaks.
+    /// One authority's suspension of another, until the root decides.
     SUSPENSION = 4, "suspension", Some(GrantAction::Issue) => Suspension(trust::Suspension);
-    /// A node's own word on how far its records go.
+    /// A node's own statement of where its records end.
     FAREWELL = 5, "farewell", None => Farewell(trust::Farewell);
     /// Records may be removed with a named list of survivors. Reserved: no version acts on it yet.
     CUT = 6, "cut", Some(GrantAction::Issue);
@@ -176,19 +176,19 @@ kinds! {
     LEVEL = 7, "level", None => Level(trust::LevelStatement);
     /// An authority confirms the acts of authorities of equal rank.
     RECEIPT = 8, "receipt", Some(GrantAction::Issue) => Receipt(trust::ActsReceipt);
-    /// What a site is called and where it is.
+    /// The name and location of a site.
     SITE = 10, "site", Some(GrantAction::Administer);
-    /// A person.
+    /// A user.
     USER = 11, "user", Some(GrantAction::Administer) => User(governed::User);
-    /// Several persons.
+    /// A group of users.
     GROUP = 12, "group", Some(GrantAction::Administer) => Group(governed::Group);
     /// An authority pins the level of the mesh.
     RULES = 13, "rules", Some(GrantAction::Issue) => Rules(value::Rules);
     /// A setting of the whole mesh.
     CONFIGURATION = 14, "configuration", Some(GrantAction::Administer) => Configured(governed::SettingValue);
-    /// A project's settings and life.
+    /// A project's settings and lifecycle state.
     PROJECT = 20, "project", Some(GrantAction::Administer) => Project(value::ProjectValue);
-    /// A person's or group's role in a project.
+    /// A user's or group's role in a project.
     MEMBER = 21, "member", Some(GrantAction::Administer) => Member(governed::Member);
     /// An account for programs.
     ROBOT = 22, "robot", Some(GrantAction::Administer) => Robot(governed::Robot);
@@ -196,31 +196,31 @@ kinds! {
     ROLE = 23, "role", Some(GrantAction::Administer) => Role(governed::CustomRole);
     /// A manifest of a repository.
     MANIFEST = 24, "manifest", Some(GrantAction::Push) => Pushed(value::ManifestValue);
-    /// What a tag of a repository names.
+    /// The target of a tag.
     TAG = 25, "tag", Some(GrantAction::Tag) => Tagged(value::TagValue);
     /// Content that must not be pulled.
     DENIAL = 26, "denial", Some(GrantAction::Administer) => Denial(value::Denial);
-    /// How many bytes a project may hold.
+    /// The storage limit of a project.
     QUOTA = 27, "quota", Some(GrantAction::Administer) => Quota(governed::Quota);
     /// A label.
     LABEL = 28, "label", Some(GrantAction::Administer) => Label(governed::Label);
-    /// What a scan found.
+    /// The result of a scan.
     VERDICT = 29, "verdict", Some(GrantAction::Scan) => Verdict(governed::ScanVerdict);
     /// A policy.
     POLICY = 30, "policy", Some(GrantAction::Administer) => Policy(value::Policy);
-    /// A registry to take content from.
+    /// A registry to fetch content from.
     UPSTREAM = 31, "upstream", Some(GrantAction::Administer) => Upstream(governed::Upstream);
-    /// What an upstream's tag named when it was asked.
+    /// The target of an upstream tag at the time it was resolved.
     UPSTREAM_TAG = 32, "upstream-tag", Some(GrantAction::Observe) => Observed(governed::ObservedTag);
     /// A signer whose signatures count.
     TRUST_ENTRY = 33, "trust-entry", Some(GrantAction::Administer) => TrustEntry(governed::TrustEntry);
-    /// Where to tell of events.
+    /// A receiver of events.
     WEBHOOK = 34, "webhook", Some(GrantAction::Administer) => Webhook(governed::Webhook);
     /// A label on a manifest of a repository.
     LABELLED = 35, "labelled", Some(GrantAction::Administer) => Labelled(governed::LabelAssignment);
-    /// What is known of an account beyond what every site needs, in [`super::ScopeId::personal`].
+    /// Account details that only some sites receive, in [`super::ScopeId::personal`].
     PARTICULARS = 36, "particulars", Some(GrantAction::Administer) => Particulars(governed::Particulars);
-    /// What a robot of the system may do in the project of the scope.
+    /// A system robot's permissions in the scope's project.
     ROBOT_RIGHTS = 37, "robot-rights", Some(GrantAction::Administer) => RobotRights(governed::RobotRights);
     /// Rules that an image must meet to be pulled.
     GATE = 38, "gate", Some(GrantAction::Administer) => PullGate(governed::PullGate);
@@ -228,27 +228,27 @@ kinds! {
     GATE_EXCEPTION = 39, "exception", Some(GrantAction::Administer) => GateException(governed::GateException);
     /// A pushed tag that waits for the gates.
     HELD_TAG = 40, "held-tag", Some(GrantAction::Tag) => HeldTag(governed::HeldTag);
-    /// How current the verdicts of a site are.
+    /// The freshness of a site's scan verdicts.
     SCAN_EPOCH = 41, "scan-epoch", Some(GrantAction::Scan) => ScanEpoch(governed::ScanEpoch);
     /// A scanner that speaks Harbor's adapter API.
     SCANNER = 42, "scanner", Some(GrantAction::Administer) => ScannerAdapter(governed::ScannerAdapter);
-    /// Which images belong at which sites.
+    /// A policy that assigns images to sites.
     PLACEMENT = 43, "replication-policy", Some(GrantAction::Administer) => Placement(governed::PlacementPolicy);
-    /// A rule that copies images to or from an outside registry, in [`super::ScopeId::personal`].
+    /// A rule that copies images to or from an external registry, in [`super::ScopeId::personal`].
     REPLICATION_RULE = 44, "replication-rule", Some(GrantAction::Administer) => ReplicationRule(governed::ReplicationRule);
-    /// Which images of a project stay when retention runs.
+    /// A rule that keeps images of a project when retention runs.
     RETENTION_RULE = 45, "retention-rule", Some(GrantAction::Administer) => RetentionRule(governed::RetentionRule);
-    /// Which tags of a project can't be moved or deleted.
+    /// A rule that protects tags of a project from being moved or deleted.
     IMMUTABLE_RULE = 46, "immutable-rule", Some(GrantAction::Administer) => ImmutableRule(governed::ImmutableRule);
-    /// An LDAP directory whose people log in.
+    /// An LDAP directory whose users log in.
     LDAP_DIRECTORY = 47, "ldap-directory", Some(GrantAction::Administer) => LdapDirectory(governed::LdapDirectory);
-    /// When an identity source last confirmed a person.
+    /// The times at which an identity source last confirmed a user.
     CONFIRMATION = 48, "confirmation", Some(GrantAction::Administer) => Confirmation(governed::PersonConfirmation);
-    /// An `OpenID` Connect provider at which people log in.
+    /// An `OpenID` Connect provider at which users log in.
     OIDC_PROVIDER = 49, "oidc-provider", Some(GrantAction::Administer) => OidcProvider(governed::OidcProvider);
-    /// Which tokens of a CI system or cluster log in as a robot.
+    /// A mapping from the tokens of a CI system or cluster to a robot.
     WORKLOAD_TRUST = 50, "workload-trust", Some(GrantAction::Administer) => WorkloadTrust(governed::WorkloadTrust);
-    /// A secret that stands in for a person's password.
+    /// A secret that replaces a user's password.
     ACCESS_KEY = 51, "access-key", Some(GrantAction::Administer) => AccessKey(governed::AccessKey);
     /// The key set that an authority fetched for a workload trust.
     ISSUER_KEYS = 52, "issuer-keys", Some(GrantAction::Administer) => IssuerKeys(governed::IssuerKeys);

@@ -1,16 +1,16 @@
-//! Records: what a site says, signed, for every other to judge.
+//! Records: signed statements of a site that every other site can evaluate.
 //!
-//! A record is a signed header; its value travels beside it and is named by hash, so that it can be dropped later
-//! without the header losing anything. Two layers:
+//! A record is a signed header. Its value travels beside it and is referenced by hash, so the value can be dropped
+//! later without affecting the header. The header has two layers:
 //!
-//! - The **envelope** is the same in every format for ever: format, scope, time, author, value, and a body of bytes. With
-//!   it a site can check, store, reconcile and hand on what it can't interpret.
-//! - The **body** of format 1 says kind, key, position among the author's records, grant, actor, and the versions of the
-//!   key it follows.
+//! - The **envelope** never changes between formats: format, scope, time, author, value, and a body of bytes. It lets a
+//!   site verify, store, reconcile and forward records that it cannot interpret.
+//! - The **body** of format 1 holds the kind, key, position among the author's records, grant, actor, and the versions
+//!   of the key that it follows.
 //!
-//! [`Record`] exists only when bytes, limits, hash and signature hold: [`UnverifiedRecord::open`] or [`open_all`] make
-//! one from what a peer sent, [`RecordDraft::sign`] from what this node says, [`Record::stored`] from what this node
-//! checked before. Whether it *counts* is another question, answered at read from all records (`view`). No state here.
+//! A [`Record`] exists only if its encoding, limits, hash and signature are valid. [`UnverifiedRecord::open`] and
+//! [`open_all`] make one from peer input, [`RecordDraft::sign`] from a local write, and [`Record::stored`] from bytes
+//! this node verified earlier. Whether it *counts* is decided at read time from all records (`view`).
 
 #[cfg(test)]
 mod golden;
@@ -59,7 +59,7 @@ pub const MAX_ACTOR: usize = 255;
 /// Bytes of a signature, the last of a record.
 const SIGNATURE: usize = 64;
 
-/// What every format says.
+/// The fields common to all formats.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Envelope {
     format: u16,
@@ -70,7 +70,7 @@ struct Envelope {
     body: Vec<u8>,
 }
 
-/// A value, by name.
+/// A reference to a value by hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ValueRef {
     /// Its hash.
@@ -79,18 +79,18 @@ pub struct ValueRef {
     pub len: u32,
 }
 
-/// What format 1 says beyond the envelope.
+/// The fields of format 1 beyond the envelope.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Body {
-    /// What kind of thing it speaks about.
+    /// The kind of the record.
     pub kind: RecordKind,
-    /// Which one.
+    /// The key within its scope and kind.
     pub key: RecordKey,
-    /// Its place among the author's records.
+    /// Its position among the author's records.
     pub position: Position,
     /// The grant under which the author wrote it; [`RecordId::NONE`] for the root.
     pub grant: RecordId,
-    /// The person or robot behind it, for the audit.
+    /// The responsible user or robot, for the audit log.
     pub actor: String,
     /// All heads of the key the author saw, ascending, at most [`MAX_PREV`].
     pub prev: Vec<RecordId>,
@@ -107,19 +107,19 @@ struct Checked {
     bytes: Vec<u8>,
 }
 
-/// Why bytes are no record. It is always the sender's fault: what it checked can't fail here.
+/// The reason a record is malformed. The sender is always at fault, since a record that it verified cannot fail here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MalformedRecord {
-    /// Not the one encoding of anything.
+    /// The encoding is not canonical.
     #[error("the record is not canonically encoded")]
     Encoding,
     /// A part is larger than allowed.
     #[error("the {0} of the record is too large")]
     TooLarge(&'static str),
-    /// `prev` is not ascending, or names the record's own grant of nothing.
+    /// `prev` is not strictly ascending.
     #[error("the predecessors of the record are not in ascending order")]
     Order,
-    /// Counted from 1.
+    /// The position is invalid. Positions start at 1.
     #[error("the record has an invalid sequence number")]
     Position,
     /// The signature is not the author's.
@@ -130,7 +130,7 @@ pub enum MalformedRecord {
     Value,
 }
 
-/// Bytes said to be a record, their encoding and limits checked, their signature not yet.
+/// A record whose encoding and limits are checked, but not yet its signature.
 #[derive(Clone, Debug)]
 pub struct UnverifiedRecord {
     record: Record,
@@ -140,31 +140,31 @@ pub struct UnverifiedRecord {
 /// A record about to be written.
 #[derive(Clone, Debug)]
 pub struct RecordDraft<'a> {
-    /// Where.
+    /// The scope of the record.
     pub scope: ScopeId,
-    /// When.
+    /// The time of the record.
     pub time: HybridTime,
-    /// What of.
+    /// The kind of the record.
     pub kind: RecordKind,
-    /// Which.
+    /// The key within its scope and kind.
     pub key: RecordKey,
-    /// What is said; `None` deletes.
+    /// The value. `None` deletes.
     pub value: Option<&'a [u8]>,
-    /// The author's next place.
+    /// The author's next position.
     pub position: Position,
-    /// Under which grant.
+    /// The grant that the author writes under.
     pub grant: RecordId,
-    /// Who is behind it.
+    /// The responsible user or robot.
     pub actor: &'a str,
     /// The heads it follows, in any order.
     pub prev: Vec<RecordId>,
 }
 
 impl RecordDraft<'_> {
-    /// Signs it.
+    /// Signs the draft.
     ///
     /// # Errors
-    /// [`MalformedRecord`] when it exceeds a limit: nothing is signed that others would refuse.
+    /// [`MalformedRecord`] if it exceeds a limit, so that nothing is signed that peers would reject.
     pub fn sign(mut self, secret: &NodeSecret) -> Result<Record, MalformedRecord> {
         self.prev.sort_unstable();
         self.prev.dedup();
@@ -198,7 +198,7 @@ fn seal(envelope: &Envelope, secret: &NodeSecret) -> Result<Record, MalformedRec
 }
 
 impl UnverifiedRecord {
-    /// Reads what a peer sent.
+    /// Parses bytes from a peer.
     ///
     /// # Errors
     /// [`MalformedRecord`], never `Signature`.
@@ -220,19 +220,19 @@ impl UnverifiedRecord {
         Ok(Self { record: Record(Arc::new(Checked { id, envelope, body, bytes })), signature })
     }
 
-    /// The id it will have, for finding out whether it is here already before the signature is checked.
+    /// The record id, for detecting duplicates before the signature is verified.
     #[must_use]
     pub fn id(&self) -> RecordId {
         self.record.id()
     }
 
-    /// The scope it says it belongs to, for finding out whether it is wanted before the signature is checked.
+    /// The claimed scope, for filtering before the signature is verified.
     #[must_use]
     pub fn scope(&self) -> ScopeId {
         self.record.scope()
     }
 
-    /// Its bytes, as they came.
+    /// The bytes as received.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         self.record.as_bytes()
@@ -251,7 +251,7 @@ impl UnverifiedRecord {
     }
 }
 
-/// Checks many at once; each answer is that of [`UnverifiedRecord::open`].
+/// Verifies a batch. Each result equals that of [`UnverifiedRecord::open`].
 #[must_use]
 pub fn open_all(parcels: Vec<UnverifiedRecord>) -> Vec<Result<Record, MalformedRecord>> {
     let ids: Vec<RecordId> = parcels.iter().map(UnverifiedRecord::id).collect();
@@ -290,32 +290,32 @@ impl Body {
 }
 
 impl Record {
-    /// Reads back what this node checked before it stored it; the signature is not checked again. Bytes that can't be
-    /// read are `None`: the store is damaged.
+    /// Parses a record that this node verified before storing it, without verifying the signature again. `None` means
+    /// that the store is corrupt.
     #[must_use]
     pub fn stored(bytes: Vec<u8>) -> Option<Self> {
         UnverifiedRecord::parse(bytes).ok().map(|parcel| parcel.record)
     }
 
-    /// Its name.
+    /// The record id.
     #[must_use]
     pub fn id(&self) -> RecordId {
         self.0.id
     }
 
-    /// Where it belongs.
+    /// The scope of the record.
     #[must_use]
     pub fn scope(&self) -> ScopeId {
         self.0.envelope.scope
     }
 
-    /// When its author wrote it, as it says.
+    /// The time of writing, as claimed by the author.
     #[must_use]
     pub fn time(&self) -> HybridTime {
         self.0.envelope.time
     }
 
-    /// Who signed it.
+    /// The node that signed it.
     #[must_use]
     pub fn author(&self) -> NodeKey {
         self.0.envelope.author
@@ -327,13 +327,13 @@ impl Record {
         self.0.envelope.value
     }
 
-    /// The rest; `None` when the format is not known: it is kept and handed on, never interpreted.
+    /// The body. `None` for an unknown format, whose records are stored and forwarded but never interpreted.
     #[must_use]
     pub fn body(&self) -> Option<&Body> {
         self.0.body.as_ref()
     }
 
-    /// As it is stored and sent: header and signature.
+    /// The stored and wire form: header and signature.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0.bytes

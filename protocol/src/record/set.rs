@@ -1,7 +1,8 @@
-//! The set of records a site holds, as the machines read it.
+//! A site's record set, as the state machines read it.
 //!
-//! [`RecordLookup`] is what a store must answer; the node's stands on its database. [`RecordSet`] is the one in memory,
-//! for the simulation and for whatever computes a view from scratch. It only grows; a value may go, its header never.
+//! [`RecordLookup`] is the interface of a store, which the node implements on its database. [`RecordSet`] is the
+//! in-memory one, for simulations and for computing a view from scratch. A set only grows: a value may be dropped, but
+//! never its header.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::sync::Arc;
 use super::{HybridTime, MalformedRecord, Position, Record, RecordId, RecordKey, RecordKind, ScopeId};
 use crate::identity::NodeKey;
 
-/// A record as it is held.
+/// A stored record with its value.
 #[derive(Clone, Debug)]
 pub struct StoredRecord {
     /// The header.
@@ -18,7 +19,7 @@ pub struct StoredRecord {
     pub value: Option<Arc<[u8]>>,
 }
 
-/// A set of records. What is not there is no error: it may come.
+/// A set of records. A missing record is not an error, since it may still arrive.
 pub trait RecordLookup {
     /// One record.
     fn get(&self, id: &RecordId) -> Option<StoredRecord>;
@@ -26,7 +27,7 @@ pub trait RecordLookup {
     /// All versions of a key, in any order.
     fn versions(&self, scope: &ScopeId, kind: RecordKind, key: &RecordKey) -> Vec<RecordId>;
 
-    /// The records that name this one, which need not be here, as a predecessor.
+    /// The records that name this one as a predecessor. It need not be stored itself.
     fn followers(&self, id: &RecordId) -> Vec<RecordId>;
 
     /// The keys of a kind in a scope that have versions, ascending.
@@ -35,7 +36,7 @@ pub trait RecordLookup {
     /// The scopes and keys an author ever wrote to.
     fn written_by(&self, author: &NodeKey) -> Vec<(ScopeId, RecordKind, RecordKey)>;
 
-    /// The records an author wrote at a place: one, or more when it said different things.
+    /// The records an author wrote at a position: one, or more if it wrote conflicting ones.
     fn at(&self, author: &NodeKey, position: Position) -> Vec<RecordId>;
 }
 
@@ -50,10 +51,10 @@ pub struct RecordSet {
 }
 
 impl RecordSet {
-    /// Takes a record in; `false` when it was there, which then gets back a value it had lost.
+    /// Inserts a record. Returns `false` if it was already stored, and then restores a missing value.
     ///
     /// # Errors
-    /// [`MalformedRecord::Value`] when the value is there and not the record's.
+    /// [`MalformedRecord::Value`] if the given value does not match the record.
     pub fn insert(&mut self, record: Record, value: Option<Arc<[u8]>>) -> Result<bool, MalformedRecord> {
         if value.is_some() || record.value().is_none() {
             record.check_value(value.as_deref())?;
@@ -77,7 +78,7 @@ impl RecordSet {
         Ok(true)
     }
 
-    /// Drops a value to save room; the header stays.
+    /// Drops a value to save space. The header stays.
     pub fn drop_value(&mut self, id: &RecordId) {
         if let Some(held) = self.records.get_mut(id) {
             held.value = None;
@@ -89,24 +90,24 @@ impl RecordSet {
         self.records.values()
     }
 
-    /// How many there are.
+    /// The number of records.
     #[must_use]
     pub fn len(&self) -> usize {
         self.records.len()
     }
 
-    /// Whether there is none.
+    /// Whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
 
-    /// The scopes there are records of.
+    /// The scopes that have records.
     pub fn scopes(&self) -> impl Iterator<Item = ScopeId> {
         self.times.keys().copied()
     }
 
-    /// The greatest place held of an author's life.
+    /// Returns the highest stored position in an author's incarnation.
     #[must_use]
     pub fn last_of(&self, author: &NodeKey, incarnation: super::Incarnation) -> Option<Position> {
         let place = |seq| (*author, Position { incarnation, seq });

@@ -1,7 +1,8 @@
-//! Hybrid time: close to the wall clock, never behind what was seen (Kulkarni et al., "Logical Physical Clocks", 2014).
+//! Hybrid time: close to the wall clock, and never behind an observed time (Kulkarni et al., "Logical Physical Clocks",
+//! 2014).
 //!
-//! [`HybridClock`] is the state of one node. The times it gives out stay below a bound that is durable before; so a node
-//! that loses its unsynced state, or starts without a clock of its own, never gives a time out twice.
+//! [`HybridClock`] is the state of one node. It issues only times below a bound that is already durable. So a node that
+//! loses its unsynced state, or starts without a clock of its own, never issues a time twice.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,15 +11,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
 
-/// How far ahead of its wall clock a site takes a record at once. The hybrid clock then runs ahead by as much, but the
-/// next record is judged by the wall clock again, so sites can't push each other further.
+/// The lead over the wall clock up to which a site accepts a record at once. The hybrid clock then runs ahead by as
+/// much, but the next record is again checked against the wall clock, so sites cannot push each other further.
 pub const TOLERATED_AHEAD: Duration = Duration::from_secs(10 * 60);
 
-/// How far ahead of its own wall clock a site takes a record at all. Up to that it waits outside the set; beyond, its
-/// author is told to write it again.
+/// The lead over the wall clock up to which a record waits outside the set. Beyond it, the author is asked to write the
+/// record again.
 pub const MOST_AHEAD: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// How far the durable bound is raised beyond the time asked for: one durable write for so much time.
+/// The margin by which the durable bound is raised beyond the requested time. This much time costs one durable write.
 const RESERVE: Duration = Duration::from_secs(60);
 
 /// Bits of the counter.
@@ -29,20 +30,20 @@ const COUNTER_BITS: u32 = 16;
 pub struct HybridTime(pub u64);
 
 impl HybridTime {
-    /// The first time of a moment. Moments after the year 10889 count as that.
+    /// The first hybrid time of a timestamp. It saturates in the year 10889.
     #[must_use]
     pub const fn at(moment: Timestamp) -> Self {
         let most = u64::MAX >> COUNTER_BITS;
         Self(if moment.0 > most { u64::MAX } else { moment.0 << COUNTER_BITS })
     }
 
-    /// The moment it is close to.
+    /// The wall-clock part.
     #[must_use]
     pub const fn moment(self) -> Timestamp {
         Timestamp(self.0 >> COUNTER_BITS)
     }
 
-    /// The earliest wall-clock time at which a site takes a record of this time, or an honest site writes one.
+    /// The earliest wall-clock time at which a site accepts a record of this time, or an honest site writes one.
     #[must_use]
     pub const fn due(self) -> Timestamp {
         Timestamp(self.moment().0.saturating_sub(TOLERATED_AHEAD.as_secs() * 1000))
@@ -60,19 +61,19 @@ impl HybridTime {
     }
 }
 
-/// What a site does with a record because of its time alone.
+/// The handling of a record based on its time alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timeliness {
     /// It is at most [`TOLERATED_AHEAD`] ahead.
     Due,
     /// It waits, durably and outside the set, until this moment.
     WaitsUntil(Timestamp),
-    /// Too far ahead: not kept; its author is told to write it again.
+    /// It is too far ahead and is dropped. Its author is asked to write it again.
     TooFarAhead,
 }
 
 impl Timeliness {
-    /// Judges a time by the wall clock of this site.
+    /// Classifies a time against this site's wall clock.
     #[must_use]
     pub fn of(time: HybridTime, now: Timestamp) -> Self {
         if time.due() <= now {
@@ -92,21 +93,21 @@ pub struct HybridClock {
     bound: HybridTime,
 }
 
-/// The durable bound must be raised first: write `0`, then call [`HybridClock::raise`] with it and ask again.
+/// A request to raise the durable bound first: persist field `0`, pass it to [`HybridClock::raise`], and retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaiseBound(pub HybridTime);
 
 impl HybridClock {
-    /// The clock of a node whose durable bound is this; nothing was ever given out at or above it.
+    /// Resumes a clock from its durable bound. No time at or above the bound was ever issued.
     #[must_use]
     pub const fn resume(bound: HybridTime) -> Self {
         Self { last: bound, bound }
     }
 
-    /// A time greater than any given out or seen.
+    /// Returns a time greater than any issued or observed.
     ///
     /// # Errors
-    /// [`RaiseBound`] when it would not lie below the durable bound.
+    /// [`RaiseBound`] if it would not be below the durable bound.
     pub fn next(&mut self, now: Timestamp) -> Result<HybridTime, RaiseBound> {
         let time = HybridTime::at(now).max(self.last.next());
         if time >= self.bound {
@@ -116,18 +117,18 @@ impl HybridClock {
         Ok(time)
     }
 
-    /// The bound is durable now. Never lowers it.
+    /// Notes that a new bound is durable. Never lowers the bound.
     pub fn raise(&mut self, bound: HybridTime) {
         self.bound = self.bound.max(bound);
     }
 
-    /// A record of this time is in the set: whatever is written from now on is later. A wrong clock elsewhere moves
-    /// this one by at most [`TOLERATED_AHEAD`].
+    /// Observes the time of a stored record, so that later writes sort after it. A wrong clock elsewhere moves this one
+    /// by at most [`TOLERATED_AHEAD`].
     pub fn observe(&mut self, time: HybridTime) {
         self.last = self.last.max(time);
     }
 
-    /// The greatest time given out or seen.
+    /// The greatest time issued or observed.
     #[must_use]
     pub const fn last(&self) -> HybridTime {
         self.last

@@ -8,24 +8,25 @@ pub use super::list::Value;
 use super::{FormatLevel, KindValue, RecordId, ValueLayout as _};
 use crate::{ContentRoot, Digest, MediaType, ProjectName, RepositoryName, Timestamp};
 
-/// Most children a manifest's record lists; an index with more is refused at push, by name of this limit.
+/// The most children that a manifest record lists. A push of a larger index is rejected with an error that names this
+/// limit.
 pub const MAX_CHILDREN: usize = 1024;
 
-/// Who may write a project's tags.
+/// The sites that may write a project's tags.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum TagMode {
-    /// Every site with the right; concurrent writes are settled by time, and shown.
+    /// Every site with the permission. Concurrent writes are resolved by time and shown as conflicts.
     Converge,
     /// The nodes of this site alone.
     Home(String),
 }
 
-/// A project's settings, or its end.
+/// A project's settings, or its deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProjectValue {
     /// Its name, which the scope id binds.
     pub name: ProjectName,
-    /// What opens the binding.
+    /// The nonce that proves the binding of the name to the scope id.
     pub nonce: [u8; 16],
     /// Open or closed.
     pub life: ProjectLife,
@@ -60,10 +61,10 @@ impl KindValue for ProjectValue {
     }
 }
 
-/// Whether a project is there.
+/// The lifecycle state of a project.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProjectLife {
-    /// It is.
+    /// The project exists.
     Open(ProjectSettings),
     /// It was deleted; its scope stays closed unless someone reopens it naming this record.
     Closed {
@@ -81,9 +82,9 @@ pub struct ProjectSettings {
     pub public: bool,
     /// Whether a manifest may name content that is not here.
     pub sparse: bool,
-    /// When the project was made.
+    /// The creation time.
     pub created: Timestamp,
-    /// Who may write tags.
+    /// The sites that may write tags.
     pub mode: TagMode,
     /// Counts changes of `mode`, from 0.
     pub epoch: u32,
@@ -93,14 +94,14 @@ pub struct ProjectSettings {
     pub id: u32,
     /// The name of the user who owns it.
     pub owner: String,
-    /// When it was changed last.
+    /// The time of the last change.
     pub updated: Timestamp,
     /// Further settings.
     pub metadata: Metadata,
 }
 
 impl ProjectSettings {
-    /// Those of a project that was made just then, with tags that every site may write.
+    /// Returns the settings of a new project, whose tags every site may write.
     #[must_use]
     pub fn new(created: Timestamp, public: bool, sparse: bool) -> Self {
         Self {
@@ -121,13 +122,13 @@ impl ProjectSettings {
 /// A version of a tag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TagValue {
-    /// What the tag names; `None`: it is deleted.
+    /// The target of the tag. `None` is a delete.
     pub digest: Option<Digest>,
     /// The epoch of the project's tag mode under which it was written.
     pub epoch: u32,
     /// Whether that was the mode `home`.
     pub home: bool,
-    /// Whether versions of earlier epochs can't cover it.
+    /// Whether versions of earlier epochs cannot supersede it.
     pub guarded: bool,
     /// For a delete: it needs no right to delete, and counts only if its author wrote what it removes.
     pub withdrawn: bool,
@@ -157,7 +158,7 @@ impl KindValue for TagValue {
         later
     }
 
-    /// The tag names nothing. The manifest stays, by its own record.
+    /// Treats the tag as deleted. The manifest stays alive through its own record.
     fn strictest(self) -> Self {
         Self { digest: None, ..self }
     }
@@ -170,7 +171,7 @@ impl KindValue for TagValue {
 /// A version of a manifest. A delete has no value, unless it is a withdrawal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ManifestValue {
-    /// Under which it is served.
+    /// The media type under which it is served.
     pub media_type: MediaType,
     /// Its length in bytes.
     pub size: u64,
@@ -178,7 +179,7 @@ pub struct ManifestValue {
     pub root: ContentRoot,
     /// Manifests it names, at most [`MAX_CHILDREN`].
     pub children: Vec<Digest>,
-    /// The manifest it speaks about.
+    /// The manifest it refers to.
     pub subject: Option<Digest>,
     /// Blobs, with the roots the author claims. As many as fit; the others travel by digest alone.
     pub blobs: Vec<BlobClaim>,
@@ -223,23 +224,23 @@ impl KindValue for ManifestValue {
     }
 }
 
-/// What the author of a manifest record says of a blob.
+/// A manifest author's claim about a blob.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlobClaim {
     /// Its digest.
     pub digest: Digest,
     /// Its length in bytes.
     pub size: u64,
-    /// Its content root, where the author holds it.
+    /// Its content root, if the author has it.
     pub root: Option<ContentRoot>,
 }
 
-/// Content that must not be pulled, or may be again.
+/// A ban on pulling some content, or the lifting of one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Denial {
     /// Whether it is denied.
     pub denied: bool,
-    /// Why.
+    /// The reason given.
     pub reason: String,
 }
 
@@ -296,7 +297,7 @@ pub struct Policy {
     pub rules: u32,
     /// The repositories it is about.
     pub repository: Option<RepositoryName>,
-    /// What it says.
+    /// The encoded policy.
     pub body: Vec<u8>,
 }
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use crate::time::Timestamp;
 
-/// A wait that ends by itself.
+/// A future that completes after a delay.
 pub type Sleep = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// What a node knows of time.
+/// A node's source of time.
 pub trait Clock: Debug + Send + Sync + 'static {
     /// Wall-clock time. May jump; never use it for durations.
     fn now(&self) -> Timestamp;
@@ -22,7 +22,7 @@ pub trait Clock: Debug + Send + Sync + 'static {
     fn sleep(&self, time: Duration) -> Sleep;
 }
 
-/// Where unpredictable bytes come from: ids, keys, passwords, nonces.
+/// The source of unpredictable bytes for ids, keys, passwords and nonces.
 pub trait Entropy: Debug + Send + Sync + 'static {
     /// Fills `out` with bytes nobody can predict (the operating system's generator), or, in a simulation, with bytes
     /// that the seed decides.

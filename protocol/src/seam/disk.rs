@@ -10,7 +10,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// How a file is opened.
+/// The mode in which a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// Existing file, reading only.
@@ -23,7 +23,7 @@ pub enum Access {
     CreateNew,
 }
 
-/// What a directory entry is.
+/// The type of a directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryKind {
     /// A regular file.
@@ -39,13 +39,13 @@ pub enum EntryKind {
 pub struct DirEntry {
     /// Its name within the directory.
     pub name: String,
-    /// What it is.
+    /// Its type.
     pub kind: EntryKind,
     /// Its length in bytes, for a file.
     pub len: u64,
 }
 
-/// Room on the file system.
+/// The size and free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
     /// Size in bytes.
@@ -56,16 +56,14 @@ pub struct Space {
 
 /// An open file. All access is positioned: no cursor is shared between tasks.
 pub trait File: Debug + Send + Sync + 'static {
-    /// Reads at `offset`; returns 0 only at the end. May block on the disk.
-    ///
-    /// # Errors
-    /// What the operating system says.
+    /// Reads at `offset`. Returns 0 only at the end. May block on the disk.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
 
-    /// Reads at `offset` until `buf` is full or the file ends; returns the number of bytes read. May block on the disk.
+    /// Reads at `offset` until `buf` is full or the file ends, and returns the number of bytes read. May block on the
+    /// disk.
     ///
     /// # Errors
-    /// What the operating system says; what is in `buf` then is nothing to rely on.
+    /// Any I/O error. The content of `buf` is then unspecified.
     fn read_full_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut filled = 0;
         while filled < buf.len() {
@@ -77,10 +75,10 @@ pub trait File: Debug + Send + Sync + 'static {
         Ok(filled)
     }
 
-    /// Reads at `offset` what is in memory already.
+    /// Reads at `offset`, but only data that is already in memory.
     ///
     /// # Errors
-    /// `WouldBlock` when the disk would have to be waited for; else what the operating system says.
+    /// `WouldBlock` if the read would wait for the disk, or any other I/O error.
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
 
     /// The descriptor from which the kernel may send the file's bytes; `None` for a file that is simulated or watched.
@@ -91,34 +89,24 @@ pub trait File: Debug + Send + Sync + 'static {
     /// Writes all of `buf` at `offset`.
     ///
     /// # Errors
-    /// What the operating system says; part of `buf` may have been written.
+    /// Any I/O error. Part of `buf` may have been written.
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;
 
-    /// Length in bytes.
-    ///
-    /// # Errors
-    /// What the operating system says.
+    /// Returns the length in bytes.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether the file holds nothing.
-    ///
-    /// # Errors
-    /// What the operating system says.
+    /// Whether the file is empty.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 
-    /// Cuts or extends the file (with zeros).
-    ///
-    /// # Errors
-    /// What the operating system says.
+    /// Truncates the file, or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
     /// Returns once content and length survive a power cut. The name needs [`FileSystem::sync_dir`].
     ///
     /// # Errors
-    /// What the operating system says. Never call it again after an error: the kernel may have dropped the dirty pages
-    /// and would answer that all is well.
+    /// Any I/O error. Never retry after one: the kernel may have dropped the dirty pages and would report success.
     fn sync(&self) -> io::Result<()>;
 
     /// Asks the kernel to start writing this part back, without waiting. A hint: no promise, no error.
@@ -127,64 +115,43 @@ pub trait File: Debug + Send + Sync + 'static {
     /// Reserves disk blocks for the first `len` bytes.
     ///
     /// # Errors
-    /// `StorageFull` when there is no room.
+    /// `StorageFull` if there is not enough space.
     fn allocate(&self, len: u64) -> io::Result<()>;
 }
 
 /// A file system, as far as Portolan uses one.
 pub trait FileSystem: Debug + Send + Sync + 'static {
-    /// Opens a file. New files are readable by their owner alone (0600).
-    ///
-    /// # Errors
-    /// What the operating system says.
+    /// Opens a file. New files are readable only by their owner (0600).
     fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>>;
 
-    /// Makes a directory (0700) and its missing ancestors; an existing one is fine. Syncs no directory.
-    ///
-    /// # Errors
-    /// What the operating system says.
+    /// Creates a directory (0700) and its missing ancestors. It may already exist. Syncs no directory.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 
     /// Moves a file, replacing the target.
-    ///
-    /// # Errors
-    /// What the operating system says.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Moves a file to a name that must be free.
     ///
     /// # Errors
-    /// `AlreadyExists` when the name is taken; else what the operating system says.
+    /// `AlreadyExists` if the name is taken, or any other I/O error.
     fn rename_no_replace(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file.
-    ///
-    /// # Errors
-    /// What the operating system says.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
 
     /// Returns once creations, renames and removals in this directory survive a power cut.
     ///
     /// # Errors
-    /// What the operating system says; see [`File::sync`] for what an error means.
+    /// Any I/O error. See [`File::sync`] for its consequences.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
 
-    /// The entries of a directory, in no order; at most those there when the call began.
-    ///
-    /// # Errors
-    /// What the operating system says.
+    /// Lists a directory in no particular order. Returns at most the entries that existed when the call began.
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
 
-    /// Length of a file; `None` when there is none of that name.
-    ///
-    /// # Errors
-    /// What the operating system says.
+    /// Returns the length of a file, or `None` if it does not exist.
     fn file_len(&self, path: &Path) -> io::Result<Option<u64>>;
 
-    /// Room on the file system that holds `path`.
-    ///
-    /// # Errors
-    /// What the operating system says.
+    /// Returns the space of the file system that holds `path`.
     fn space(&self, path: &Path) -> io::Result<Space>;
 
     /// Takes an exclusive advisory lock on a file, created if absent, held until the handle is dropped.
@@ -198,7 +165,7 @@ pub trait FileSystem: Debug + Send + Sync + 'static {
 mod tests {
     use super::*;
 
-    /// Digits, given at most three at a time, as a disk may; the second half can't be read when `broken`.
+    /// A file of digits that returns at most three per read, as a disk may. The second half is unreadable if `broken`.
     #[derive(Debug)]
     struct Sparing {
         broken: bool,

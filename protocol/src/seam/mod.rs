@@ -1,8 +1,8 @@
-//! The seams: what the world gives to Portolan, as traits.
+//! Traits for Portolan's access to the operating system.
 //!
-//! Nothing in Portolan asks the operating system for time, randomness or files except through these. The daemon passes
-//! in the real world, a test passes in one that it steps, breaks and replays from a seed. They stand in `protocol`
-//! because both `node` and `simulations` implement them and neither may know the other; no implementation lives here.
+//! Portolan gets time, randomness and files only through these. The daemon passes in the real implementations. A test
+//! passes in ones that it steps, breaks and replays from a seed. They are in `protocol` because both `node` and
+//! `simulations` implement them and neither may depend on the other. No implementation lives here.
 
 mod clock;
 mod disk;

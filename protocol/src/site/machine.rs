@@ -198,7 +198,7 @@ impl SiteMachine {
         self.broadcast.refused(id);
     }
 
-    /// Notes that the store had no time for a peer's pushed records. A reconciliation fetches them later.
+    /// Notes that the store was too busy for a peer's pushed records. A reconciliation fetches them later.
     pub fn overloaded(&mut self, from: NodeKey, ids: &[RecordId], now: Duration) {
         ids.iter().for_each(|id| self.refused(id));
         self.turns.put_off(from, self.rng.about(Duration::from_secs(10)), now);

@@ -71,7 +71,7 @@ pub(super) struct Reconciliation {
     nonce: Nonce,
     seed: [u8; 32],
     omitted: OmittedRecords,
-    /// The responder reads its roots at the first question, when it knows what is omitted.
+    /// The roots. The responder reads them at the first request, once it knows which records are omitted.
     roots: Option<Roots>,
     /// The scopes that the responder shows to the peer.
     allowed: Vec<ScopeId>,
@@ -121,7 +121,7 @@ impl Reconciliation {
         omit.into_iter().chain([ReconcileFrame::Ask(overview::ask(roots, self.nonce))]).collect()
     }
 
-    /// A test for the scopes that both this site and the peer may hold.
+    /// Returns a predicate for the scopes that both this site and the peer may hold.
     fn both_may_hold<'a>(&self, roster: &'a dyn Roster) -> impl Fn(&ScopeId) -> bool + use<'a> {
         let (peer, me, checks) = (self.id.peer, roster.me(), self.checks_rights);
         move |scope| !checks || (roster.may_hold(&peer, scope) && roster.may_hold(&me, scope))

@@ -11,7 +11,7 @@ use crate::reconcile::ExchangeInitiator::{Here, There};
 /// The mean time between two reconciliations with a random neighbour.
 pub(super) const INTERVAL: Duration = Duration::from_secs(45);
 
-/// The same at a metered site.
+/// The mean time between such reconciliations at a metered site.
 const METERED_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The time without progress after which a reconciliation ends.

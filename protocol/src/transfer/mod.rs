@@ -28,7 +28,7 @@ pub enum TransferClass {
     Replication,
 }
 
-/// The state of a receiver, as it tells its sources with each request.
+/// The state of a receiver, which it sends with each request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiverState {
     /// The bytes that it has.
@@ -37,7 +37,7 @@ pub struct ReceiverState {
     pub parent: Option<NodeKey>,
     /// The parent that has just failed it.
     pub lost_parent: Option<NodeKey>,
-    /// Whether it is to be served even by a busy source.
+    /// Whether it must be served even by a busy source.
     pub insists: bool,
 }
 

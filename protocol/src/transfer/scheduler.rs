@@ -44,7 +44,7 @@ const ASSUMED_RATE: f64 = 256e3;
 const EMPTY_REST: Duration = Duration::from_millis(100);
 const LATE_REST: Duration = Duration::from_secs(3);
 
-/// The time between two questions to an idle source about how far it is.
+/// The interval between polls of an idle source for its progress.
 const IDLE_POLL: Duration = Duration::from_secs(1);
 
 /// The time without data after which another parent is sought: if it withholds bytes, and if it is starved itself.
@@ -65,7 +65,7 @@ pub struct RangeRequest {
     pub id: u64,
     /// The site to ask.
     pub source: NodeKey,
-    /// The bytes. An empty range is a poll: it asks how far the source is, and whether it is busy.
+    /// The byte range. An empty range polls the source for its progress and whether it is busy.
     pub range: Range<u64>,
     /// The state of this receiver.
     pub state: ReceiverState,
@@ -131,7 +131,7 @@ impl Source {
         !self.is_busy && self.rests_until <= now
     }
 
-    /// The seconds until it would have delivered so many further bytes.
+    /// Returns the seconds until it would have delivered `bytes` more.
     fn seconds_for(&self, bytes: u64) -> f64 {
         self.round_trip() + (self.in_flight + bytes) as f64 / if self.rate > 0.0 { self.rate } else { ASSUMED_RATE }
     }
@@ -143,7 +143,7 @@ impl Source {
     }
 }
 
-/// See the module.
+/// The scheduler of one transfer's range requests.
 #[derive(Debug)]
 pub struct RangeScheduler {
     /// The bytes that were never requested.
@@ -226,7 +226,8 @@ impl RangeScheduler {
         self.sources.len() < MAX_SOURCES && left > SMALL_BLOB && left as f64 > rate
     }
 
-    /// Adds a source, unless it has failed before. The first one is the parent. The least useful makes room for it.
+    /// Adds a source, unless it has failed before. The first one is the parent. At the limit, the least useful source
+    /// is evicted.
     pub fn add_source(&mut self, site: NodeKey, now: Duration) {
         if self.failed.contains(&site) || self.failed.len() >= MAX_FAILED || self.sources.contains_key(&site) {
             return;
@@ -275,7 +276,7 @@ impl RangeScheduler {
         (len > 0).then(|| self.assign(source, len, now))
     }
 
-    /// Notes a request for the next `len` bytes that nobody is asked for. The search for a source makes the first one.
+    /// Notes a request for the next `len` unrequested bytes. The search for a source makes the first such request.
     pub fn assign(&mut self, source: NodeKey, len: u64, now: Duration) -> RangeRequest {
         let at = self.gaps.iter().position(|gap| gap.request.is_none()).unwrap_or(self.gaps.len());
         let from = self.gaps.get_mut(at).map_or(&mut self.rest, |hole| &mut hole.bytes);
@@ -385,7 +386,7 @@ impl RangeScheduler {
         Some(pending)
     }
 
-    /// The requests that were given up since the last call. Their data is not wanted any more.
+    /// Takes the requests cancelled since the last call. Their data is no longer wanted.
     pub fn take_cancelled(&mut self) -> Vec<u64> {
         std::mem::take(&mut self.cancelled)
     }
@@ -409,7 +410,7 @@ impl RangeScheduler {
         }
     }
 
-    /// Notes the next bytes of a request. Returns `false` if it was given up.
+    /// Notes the next bytes of a request. Returns `false` if it was cancelled.
     pub fn received(&mut self, id: u64, bytes: u64, now: Duration) -> bool {
         let Some(pending) = self.pending.get_mut(&id) else { return false };
         let Some(at) = self.gaps.iter().position(|gap| gap.request == Some((id, pending.source))) else { return false };

@@ -1,9 +1,9 @@
-//! The sender's side of a transfer: how many receivers of one blob it serves, and to whom it refers the others.
+//! The sender's side of a transfer: the number of receivers it serves for each blob, and referrals for the others.
 //!
-//! A sender serves everybody at first, which shows the capacity of its upload. It then keeps only as many receivers of
-//! each blob as fill that capacity. The others are referred to receivers that feed nobody yet, so equal links form a
-//! chain and a wide upload forms many. A receiver that gets less than a slot would give is told of further sources, or
-//! takes the slot of one with a much thinner upload. So wide uploads move to the front.
+//! A sender serves all receivers at first, which measures its upload capacity. It then keeps only as many receivers of
+//! each blob as fill that capacity. The others are referred to receivers that have no follower yet, so equal links form
+//! one chain and a fast upload forms many. A receiver that gets less than a slot's rate is given further sources, or
+//! takes the slot of one with a much slower upload. So fast uploads move to the front.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -56,7 +56,7 @@ const BACKLOG_PERIODS: u32 = 3;
 /// slows all receivers, and further sources would only take the upload that the chain needs.
 const ARREARS: f64 = 1.0;
 
-/// Periods with room in the upload after which slots are added. The best of them counts.
+/// The number of periods with spare capacity after which slots are added. The best of them counts.
 const IDLE_PERIODS: u32 = 3;
 
 /// Such periods after which added slots count as useless. Referred receivers take some seconds to come back.
@@ -65,7 +65,7 @@ const FUTILE_PERIODS: u32 = 10;
 /// Sites that are drawn in the search for a further source.
 const DRAWS: usize = 8;
 
-/// A request for a range, as far as it bears on slots.
+/// The parts of a range request that affect slots.
 #[derive(Clone, Copy, Debug)]
 pub struct SlotRequest {
     /// The site that asks.
@@ -95,7 +95,7 @@ struct Receiver {
     /// The time of its first request, or of the last one that was served.
     served: Duration,
     upload: u64,
-    /// The site that it follows, by its own word or by the last referral.
+    /// The site that it follows, by its own report or by the last referral.
     parent: Option<NodeKey>,
     /// Its distance from this sender, roughly; 0 if its bytes do not come through this sender.
     depth: u32,
@@ -189,7 +189,7 @@ struct Period {
     has_backlog: bool,
 }
 
-/// See the module.
+/// The upload slots of a sender, for all blobs.
 #[derive(Debug)]
 pub struct UploadSlots {
     swarms: BTreeMap<(ScopeId, Digest), Swarm>,
@@ -293,7 +293,7 @@ impl UploadSlots {
         }
         swarm.slots.retain(|site, (last, _)| now < *last + SLOT_LASTS && lost_parent != Some(*site));
         let has_slot = swarm.slots.remove(&peer).is_some_and(|(_, insisted)| !insisted);
-        // Those who insist come on top, and push nobody out.
+        // Receivers that insist get extra slots and displace nobody.
         let taken = swarm.slots.values().filter(|(_, insisted)| !(has_slot && *insisted)).count();
         let is_full = taken >= limit && !insists && !request.is_last;
         let is_full = is_full && (has_slot || !swarm.displace(&receiver, request.length > 0));
@@ -373,7 +373,7 @@ impl UploadSlots {
                 self.idle_rate = rate;
                 let has_gained = rate >= self.rate_before * (1.0 + 0.3 / limit as f64);
                 if !has_gained && self.idle_periods >= FUTILE_PERIODS {
-                    // More slots brought nothing, so the capacity was overrated or has shrunk.
+                    // More slots did not help, so the capacity was overestimated or has shrunk.
                     (self.capacity, self.is_descending) = (rate.max(self.rate_before), true);
                     self.rate_before = 0.0;
                 } else if has_gained && self.idle_periods >= IDLE_PERIODS {
@@ -392,8 +392,8 @@ impl UploadSlots {
 mod tests {
     use super::*;
 
-    /// Lets eight receivers ask for ten seconds, and returns the parent of each. `rate` is the sender's rate with so
-    /// many receivers served.
+    /// Runs eight receivers for ten seconds and returns the parent of each. `rate` gives the sender's rate for a number
+    /// of served receivers.
     fn parents(rate: impl Fn(u64) -> u64, upload: u64) -> BTreeMap<NodeKey, Option<NodeKey>> {
         let (mut slots, mut sent, blob) = (UploadSlots::new([0; 32]), 0, Digest::sha256(b"layer"));
         let mut parents = BTreeMap::<NodeKey, Option<NodeKey>>::new();

@@ -1,16 +1,16 @@
-//! Keeps trust up to date without evaluating it: which records change nothing, and which can be applied one by one.
-//! Only revocations, their lists, suspensions, pins and grants that these or an authority's rights depend on need a new
-//! evaluation.
+//! Incremental updates of trust: detects records that change nothing, and applies others one by one. A full evaluation
+//! is needed only for revocations, their lists, suspensions, pins, and grants that these or an authority's rights
+//! depend on.
 
 use super::{Grant, MeshTrust};
 use crate::identity::NodeKey;
 use crate::record::value::Value;
 use crate::record::{GrantAction, Record, RecordKind, ScopeId, StoredRecord};
 
-/// What a record is to trust.
+/// The effect of a record on trust.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrustImpact {
-    /// Nothing.
+    /// It has no effect.
     None,
     /// It changes nothing now, but later evaluations have to read it.
     Later,
@@ -32,7 +32,7 @@ impl MeshTrust {
         self.issuers.contains(node)
     }
 
-    /// What a record is to trust.
+    /// Returns the effect of a record on trust.
     #[must_use]
     pub fn bearing(&self, record: &Record, value: Option<&[u8]>) -> TrustImpact {
         let Some(kind) = record.body().map(|body| body.kind) else { return TrustImpact::None };
@@ -53,7 +53,7 @@ impl MeshTrust {
                 Some(Value::Level(new)) => self.statements.get(&author) < Some(&new),
                 _ => false,
             },
-            // A verdict looks back at all lists, so those that precede it cost one evaluation together.
+            // A revocation reads all earlier lists, so the lists that precede it cost only one evaluation.
             RecordKind::ENDORSEMENT => {
                 is_heard && matches!(read(), Some(Value::Endorsement(list)) if self.is_compromised(&list.node))
             }
@@ -62,7 +62,8 @@ impl MeshTrust {
         if changes { TrustImpact::Now } else { TrustImpact::Later }
     }
 
-    /// What [`MeshTrust::evaluate`] would return with these records added. `None`: it has to be called.
+    /// Returns the result of [`MeshTrust::evaluate`] with these records added, or `None` if a full evaluation is
+    /// needed.
     #[must_use]
     pub fn extended(&self, records: &[StoredRecord]) -> Option<Self> {
         let mut trust = self.clone();

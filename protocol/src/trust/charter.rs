@@ -1,7 +1,7 @@
-//! How a mesh begins: the root's own words, signed apart from any store. Holds no state.
+//! The genesis of a mesh: records that the root signs without a store.
 //!
-//! The root key is to be kept offline, so it writes no records in a row: each is the only one of a life of its own, and
-//! needs nothing but the key.
+//! The root key should be kept offline, so it keeps no record counter. Each of its records has an incarnation of its
+//! own and needs only the key.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,15 +16,15 @@ use crate::record::{
     RecordKind, ScopeId, StoredRecord, ValueLayout as _,
 };
 
-/// How long a grant opens handshakes. It is renewed when a third of that is left.
+/// The days for which a grant is valid for handshakes. It is renewed when a third of them is left.
 pub const GRANT_DAYS: u64 = 180;
 
-/// What is left of a grant when it is to be renewed: a third.
+/// The remaining days at which a grant is renewed: a third.
 pub const RENEW_DAYS: u64 = GRANT_DAYS / 3;
 
 const DAY: u64 = 24 * 60 * 60 * 1000;
 
-/// All a grant can allow.
+/// All actions that a grant can allow.
 const ALL: [GrantAction; 8] = [
     GrantAction::Hold,
     GrantAction::Push,
@@ -37,7 +37,7 @@ const ALL: [GrantAction; 8] = [
 ];
 
 impl Grant {
-    /// What the first site of a mesh gets: every right everywhere, and all ids to share out.
+    /// Builds the grant of a mesh's first site: every right everywhere, and all ids to distribute.
     #[must_use]
     pub fn of_first_site(node: NodeKey, site: String, now: Timestamp) -> Self {
         Self {
@@ -52,8 +52,8 @@ impl Grant {
         }
     }
 
-    /// What a site gets that is invited: what it takes to hold, take in and change content of these projects; of an
-    /// authority, besides, to administer and to take others in.
+    /// Builds the grant of an invited site, with the rights to hold, ingest and change the content of these projects.
+    /// An authority may also administer and admit others.
     #[must_use]
     pub fn of_invited(
         node: NodeKey,
@@ -75,23 +75,23 @@ impl Grant {
         Self { labels, rights, ids, ..Self::of_first_site(node, site, now) }
     }
 
-    /// The same for another term. What it lets the node do stays; the ids may be of another block.
+    /// Returns the grant renewed for another term. The rights stay, but the ids may be of another block.
     #[must_use]
     pub fn renewed(&self, ids: IdBlock, now: Timestamp) -> Self {
         let not_after = Timestamp(now.0.saturating_add(GRANT_DAYS * DAY));
         Self { ids, not_after, serial: self.serial.saturating_add(1), ..self.clone() }
     }
 
-    /// Whether it has lapsed, or has no more than so many days left.
+    /// Whether it has expired, or has at most `days` left.
     #[must_use]
     pub const fn ends_within(&self, days: u64, now: Timestamp) -> bool {
         self.not_after.0 <= now.0.saturating_add(days.saturating_mul(DAY))
     }
 
-    /// Signs it as the root. `life` is a fresh random number; `prev` the heads of earlier grants of that node.
+    /// Signs the grant as the root. `life` is a fresh random number, and `prev` the heads of the node's earlier grants.
     ///
     /// # Errors
-    /// [`MalformedRecord`] when it exceeds a limit.
+    /// [`MalformedRecord`] if it exceeds a limit.
     pub fn by_root(
         &self,
         root: &NodeSecret,
@@ -103,22 +103,21 @@ impl Grant {
     }
 }
 
-/// Something for the root to say, before it is signed: it needs no store, so it can go to a machine that has the key and
-/// nothing else.
+/// An unsigned statement of the root. It needs no store, so it can be signed on a machine that has only the key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RootStatement {
-    /// What kind of act.
+    /// The kind of the record.
     pub kind: RecordKind,
-    /// About whom.
+    /// The record key, which names the subject.
     pub key: RecordKey,
-    /// What is said.
+    /// The encoded value.
     pub value: Vec<u8>,
     /// The heads it follows.
     pub prev: Vec<RecordId>,
 }
 
 impl RootStatement {
-    /// That a node is let in.
+    /// Builds the statement that admits a node.
     #[must_use]
     pub fn grant(grant: &Grant, prev: Vec<RecordId>) -> Self {
         Self { kind: RecordKind::GRANT, key: RecordKey::hash(&grant.node.0), value: grant.to_bytes(), prev }

@@ -1,9 +1,9 @@
-//! From the acts of trust to what each node's records are worth, level by level.
+//! Evaluation of the trust records, level by level, into the validity of each node's records.
 //!
-//! The root is level 0; an act under a grant of level n that counts makes grants of level n + 1. An act affects nodes
-//! whose level is greater than its own alone, so everything an act of level n depends on is settled when level n is
-//! looked at. Within a level suspensions come first, then endorsements, then grants and revocations; nothing depends on
-//! a later one of these. A verdict with terms names its lists by id, so they are read with it, whoever wrote them.
+//! The root is level 0. An act under a valid grant of level n creates grants of level n + 1. An act affects only nodes
+//! of a greater level than its own, so everything that an act of level n depends on is settled when level n is
+//! evaluated. Within a level, suspensions come first, then endorsements, then grants and revocations, and no step
+//! depends on a later one. A revocation with terms names its lists by id, so they are read with it, whoever wrote them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::record::{
 /// Most grants between a node and the root.
 pub const MAX_LEVEL: u32 = 8;
 
-/// A record that bears on trust, read.
+/// A decoded record that affects trust.
 struct Act {
     record: Record,
     grant: RecordId,
@@ -31,7 +31,7 @@ struct Act {
     value: Value,
 }
 
-/// The acts, sorted by what they say.
+/// The acts, grouped by kind.
 #[derive(Default)]
 struct Acts {
     grants: Vec<Act>,
@@ -45,7 +45,7 @@ struct Acts {
     join_levels: BTreeSet<(NodeKey, NodeKey, FormatLevel)>,
     pins: Vec<Act>,
     receipts: Vec<Act>,
-    /// Suspensions that the root's word follows, however far back.
+    /// Suspensions that a record of the root follows, directly or indirectly.
     lifted: BTreeSet<RecordId>,
 }
 
@@ -63,18 +63,18 @@ struct Evaluation<'a> {
     endorsed: BTreeMap<(NodeKey, ScopeId), Vec<Endorsed<'a>>>,
     /// The endorsements among them.
     counted: BTreeSet<RecordId>,
-    /// Suspensions and revocations that count, with their levels: a later level may let in whom they are about.
+    /// Valid suspensions and revocations, with their levels. A later level may admit their targets.
     said: Vec<(&'a Act, u32)>,
 }
 
 impl MeshTrust {
-    /// What follows from these records; others than acts of trust are passed over. Their order does not matter.
+    /// Evaluates trust from these records, in any order. Records that do not affect trust are ignored.
     #[must_use]
     pub fn evaluate<'a>(root: NodeKey, records: impl IntoIterator<Item = &'a StoredRecord>) -> Self {
         Self::evaluate_with(root, records, None)
     }
 
-    /// The same with a verdict on a node that is not written yet.
+    /// Evaluates trust with an additional, not yet written revocation of a node.
     pub(super) fn evaluate_with<'a>(
         root: NodeKey,
         records: impl IntoIterator<Item = &'a StoredRecord>,
@@ -122,14 +122,14 @@ impl MeshTrust {
             {
                 standing.endings.insert(RecordId::NONE, ending.clone());
             }
-            // Nobody is left who could say more.
+            // No grant of the next level exists, so no further act can count.
             if !evaluation.trust.grants.values().any(|counted| counted.level == level + 1) {
                 break;
             }
         }
         let mut trust = evaluation.trust;
         trust.pinned = acts.pins.iter().filter_map(|act| trust.pinned_by(act)).fold(pinned, Ord::max);
-        // The root signs offline and writes no pin, so its verdict is one.
+        // The root signs offline and writes no pin, so its revocation with terms counts as one.
         let has_terms = |act: &Act| matches!(&act.value, Value::Revocation(revocation) if revocation.terms.is_some());
         if acts.revocations.iter().any(|act| act.record.author() == root && has_terms(act)) {
             trust.pinned = trust.pinned.max(VerdictTerms::LEVEL);
@@ -150,7 +150,7 @@ impl MeshTrust {
         self.note_act(record);
     }
 
-    /// The verdicts with terms that end the grant under which an act was written.
+    /// Returns the revocations with terms that end the grant under which an act was written.
     fn verdicts_over(&self, act: &Act) -> impl Iterator<Item = &Compromise> {
         let endings = self.endings(&act.record.author()).map(|(_, ending)| ending);
         endings.filter(|ending| ending.terms.is_some() && self.ends(ending, &act.grant)).filter_map(Ending::compromise)
@@ -215,7 +215,8 @@ impl Acts {
         acts
     }
 
-    /// Nodes that anyone calls compromised, with the right or without: endorsing others comes to nothing.
+    /// Returns the nodes that anyone declares compromised, authorized or not. Their endorsements of others have no
+    /// effect.
     fn accused(&self) -> BTreeSet<NodeKey> {
         let granted = self.grants.iter().filter_map(|act| {
             let Value::Grant(grant) = &act.value else { return None };
@@ -235,8 +236,8 @@ impl Acts {
         accused.collect()
     }
 
-    /// The root's word names the heads it saw; it lifts what those follow as well: by name, or by a smaller place in the
-    /// same life.
+    /// Returns the lifted suspensions. The root's record names the heads it saw, and also lifts their predecessors: by
+    /// id, or by a lower position in the same incarnation.
     fn lifted_by(&self, root: &NodeKey) -> BTreeSet<RecordId> {
         let mut by_id: BTreeMap<RecordId, (&Act, NodeKey, Position)> = BTreeMap::new();
         let mut places: BTreeMap<(NodeKey, NodeKey, Incarnation), BTreeSet<(u64, RecordId)>> = BTreeMap::new();
@@ -310,7 +311,7 @@ impl Acts {
         (nodes, authors, records)
     }
 
-    /// The records that a verdict with terms keeps in a scope. `None` while a part of its list is missing.
+    /// Returns the records that a revocation with terms keeps in a scope. `None` while a part of its list is missing.
     fn listed(&self, node: &NodeKey, scope: &ScopeId, lists: &EndorsementLists) -> Option<BTreeSet<RecordId>> {
         let (mut listed, mut next) = (BTreeSet::new(), Some(RecordId(lists.digest)));
         for _ in 0..lists.count {
@@ -330,7 +331,7 @@ impl<'a> Evaluation<'a> {
     fn level(&mut self, level: u32) {
         let acts = self.acts;
         for act in &acts.suspensions {
-            // A suspension is never itself suspended, or two authorities that accuse each other would both go on.
+            // A suspension is never itself suspended, or two authorities that accuse each other would both stay active.
             if self.counts(act, level, &|void| matches!(void, VoidReason::Suspended(_)))
                 && self.trust.verdicts_over(act).next().is_none()
             {
@@ -338,7 +339,7 @@ impl<'a> Evaluation<'a> {
                 self.suspend(act, level);
             }
         }
-        // Those of nodes in good standing first: only they may vouch for a node of their own level.
+        // Uncompromised nodes first: only they may endorse a node of their own level.
         let (sound, ended): (Vec<_>, Vec<_>) =
             acts.endorsements.iter().partition(|act| !self.trust.is_compromised(&act.record.author()));
         self.endorse_all(&sound, level);
@@ -354,14 +355,14 @@ impl<'a> Evaluation<'a> {
                 self.said.push((act, level));
             }
         }
-        // Those of earlier levels again: they may be about nodes and grants that are there only now.
+        // Reapply those of earlier levels, which may target nodes and grants that were only just added.
         for (act, level) in self.said.clone() {
             self.suspend(act, level);
             self.revoke(act, level);
         }
     }
 
-    /// Whether an act is of this level and counts, but for reasons that are excused.
+    /// Whether an act is of this level and valid, ignoring the void reasons that are `excused`.
     fn counts(&self, act: &Act, level: u32, excused: &dyn Fn(VoidReason) -> bool) -> bool {
         if act.record.author() == self.trust.root {
             return level == 0;
@@ -391,7 +392,7 @@ impl<'a> Evaluation<'a> {
         }
     }
 
-    /// Whether it is part of a list that a verdict names by an author who could not endorse by right.
+    /// Whether the act is part of a list that a revocation names, by an author who has no right to endorse otherwise.
     fn is_named_list(&self, act: &Act, level: u32) -> bool {
         let Value::Endorsement(what) = &act.value else { return false };
         let by = act.record.author();
@@ -405,8 +406,7 @@ impl<'a> Evaluation<'a> {
             })
     }
 
-    /// Takes in those that count. Whether one does hangs on none of the others, so the nodes they are about are judged
-    /// again once.
+    /// Adds the valid endorsements. They do not depend on each other, so each affected node is re-evaluated once.
     fn endorse_all(&mut self, acts: &[&'a Act], level: u32) {
         let mut nodes = BTreeSet::new();
         for act in acts {
@@ -420,7 +420,7 @@ impl<'a> Evaluation<'a> {
                 nodes.insert(what.node);
             }
         }
-        // Verdicts that are known already get their lists filled; later ones look back at `endorsed`.
+        // Fill the lists of known revocations. Later ones read `endorsed`.
         nodes.iter().for_each(|node| self.judge_again(node));
     }
 
@@ -435,7 +435,7 @@ impl<'a> Evaluation<'a> {
         if self.trust.nodes.get(&node).is_some_and(is_known) {
             return;
         }
-        // A thief must not cut off the authority that has the lists of the verdict on him.
+        // A thief must not revoke the authority that wrote the lists of the thief's own revocation.
         if self.trust.verdicts_over(act).any(|verdict| verdict.endorsers.contains(&node)) {
             return;
         }
@@ -454,7 +454,7 @@ impl<'a> Evaluation<'a> {
             }
             RevocationVerdict::Compromised(compromise) => Extent::Endorsed(compromise.clone(), BTreeMap::new()),
         };
-        // Who may issue for some projects alone ends nothing but what he began.
+        // An issuer limited to some projects revokes only what was issued under its own grant.
         let below = (level > 0 && !self.trust.issues_everywhere(&act.grant)).then_some(act.grant);
         let (author, written, target) = (act.record.author(), act.record.time().moment(), revocation.target);
         let narrows = matches!(revocation.verdict, RevocationVerdict::Narrowed { .. });
@@ -471,12 +471,12 @@ impl<'a> Evaluation<'a> {
             Some(Act { record, value: Value::Farewell(farewell), .. }) if record.author() == *node => {
                 Extent::UpTo(upto(&farewell.last))
             }
-            // Not here yet, or not the node's own word: nothing is cut off by it.
+            // The departure record is missing or not the node's own, so it cuts nothing off.
             _ => Extent::Everything,
         }
     }
 
-    /// Fills in what is endorsed of a node, for each scope of each verdict without terms.
+    /// Fills in a node's endorsed records, for each scope of each revocation without terms.
     fn judge_again(&mut self, node: &NodeKey) {
         let Some(standing) = self.trust.nodes.get(node) else { return };
         let level = standing.level;
@@ -517,14 +517,14 @@ impl<'a> Evaluation<'a> {
             above || (named && !self.trust.is_compromised(&one.by))
         };
         let by_right = here().filter(may);
-        // Of an author named for his lists alone, the lists count and nothing else.
+        // Of an author named only for its lists, nothing but those lists counts.
         let by_name = listed.iter().copied().filter(|_| complete);
         let records = by_right.chain(by_name).flat_map(|one| one.what.records.iter().copied()).collect();
         Judged { complete, endorsed: Arc::new(records) }
     }
 }
 
-/// The digest by which a verdict names the lists of a scope: BLAKE3 over the ids of their records, ascending.
+/// Returns the digest by which a revocation names the lists of a scope: BLAKE3 over their record ids, ascending.
 #[must_use]
 pub fn list_digest(ids: &[RecordId]) -> [u8; 32] {
     let mut ids = ids.to_vec();

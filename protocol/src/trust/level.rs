@@ -1,12 +1,12 @@
-//! The level of the mesh: which forms of records may be written, so that all sites compute one view.
+//! The level of the mesh, which limits the record formats that may be written so that all sites compute one view.
 //!
-//! Every site states the level it reads; until its first start, the level that was recorded at its join counts. The
-//! level of the mesh is the lowest among the sites that are let in, so it rises when the last site is upgraded. Once a
-//! site has written a record of a level, an authority pins that level: the mesh no longer falls below it, and older
-//! versions can't join.
+//! Every site states the level it reads. Until its first start, the level recorded at its join applies. The level of
+//! the mesh is the lowest among the admitted sites, so it rises when the last site is upgraded. Once a site has written
+//! a record of a level, an authority pins that level: the mesh no longer falls below it, and older versions cannot
+//! join.
 //!
-//! The level limits what sites write and is no input of the view. A site that lies about its level can delay new
-//! features, and is named for it; it can't change what a record means.
+//! The level limits what sites write and is not an input of the view. A site that lies about its level can delay new
+//! features, and is named as the cause, but it cannot change the meaning of a record.
 
 use super::{LevelStatement, MeshTrust};
 use crate::identity::NodeKey;
@@ -16,10 +16,10 @@ use crate::record::{FormatLevel, RecordId, RecordKind, ValueLayout};
 /// Most sites that a refusal names.
 const NAMED: usize = 10;
 
-/// What holds for a node that has stated nothing.
+/// The default for a node that has made no statement.
 const UNSTATED: LevelStatement = LevelStatement { serial: 0, reads: FormatLevel::FIRST, wrote: FormatLevel::FIRST };
 
-/// Something is refused because sites run different versions.
+/// A refusal caused by sites that run different versions.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LevelRefusal {
     /// Other sites could not read the record.
@@ -81,7 +81,8 @@ impl LevelSurvey<'_> {
         self.trust.statements.get(node).map(|own| own.reads).or_else(at_join).unwrap_or(UNSTATED.reads)
     }
 
-    /// The other sites that are let in, each with the level it reads. A lapsed grant can be renewed, so its site counts.
+    /// Returns the other admitted sites, each with the level it reads. An expired grant can be renewed, so its site
+    /// counts.
     fn others(&self) -> impl Iterator<Item = (&str, FormatLevel)> {
         self.trust.nodes().filter(|node| *node != self.me).filter_map(|node| {
             let grant = self.trust.grant(&self.trust.lasting(&node)?)?;
@@ -109,7 +110,7 @@ impl LevelSurvey<'_> {
         sound.map(|node| self.stated(&node).wrote).fold(self.trust.pinned, Ord::max).min(self.level())
     }
 
-    /// The level a newcomer has to read to be let in by this node.
+    /// The level that a new site must read to be admitted by this node.
     #[must_use]
     pub fn required(&self) -> FormatLevel {
         self.written().min(FormatLevel::CURRENT)
@@ -160,8 +161,8 @@ impl LevelSurvey<'_> {
         }
     }
 
-    /// The records this node should write now under `grant`, in the trust scope and with its key as their key: its
-    /// statement if that is out of date, and a pin if it is an authority. A node that is alone has nobody to tell.
+    /// Returns the records this node should write now under `grant`, in the trust scope and under its own key: its
+    /// statement if that is out of date, and a pin if it is an authority. A lone node writes none.
     #[must_use]
     pub fn due(&self, grant: &RecordId) -> Vec<(RecordKind, Vec<u8>)> {
         if self.others().next().is_some() { self.due_after(grant, FormatLevel::FIRST) } else { Vec::new() }

@@ -1,8 +1,8 @@
-//! Who may say what: grants, how they end, and what a record is worth by them.
+//! Trust: grants, their revocation, and the resulting validity of records.
 //!
 //! Everything follows from the records of the trust scope and the endorsements, evaluated from the root downward: a
-//! record affects only nodes strictly below its author. Nothing here depends on the order of arrival, and no time of
-//! day decides whether a record counts (`docs/why/trust.md`).
+//! record affects only nodes strictly below its author. Nothing here depends on the order of arrival, and wall-clock
+//! time never decides whether a record counts (`docs/why/trust.md`).
 
 mod change;
 mod charter;
@@ -36,7 +36,7 @@ use crate::ProjectName;
 use crate::identity::NodeKey;
 use crate::record::{FormatLevel, GrantAction, MeshId, Record, RecordId, ScopeId};
 
-/// What is known of who may say what, as of the records it was evaluated from.
+/// The permissions of all nodes, as of the records they were evaluated from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MeshTrust {
     root: NodeKey,
@@ -48,13 +48,13 @@ pub struct MeshTrust {
     issuers: BTreeSet<NodeKey>,
     /// The nodes that a revocation or suspension names, whether it counts or not.
     named_nodes: BTreeSet<NodeKey>,
-    /// The authors of lists that a verdict names, and of suspensions that the root lifted.
+    /// The authors of lists that a revocation names, and of suspensions that the root lifted.
     named_authors: BTreeSet<NodeKey>,
     /// The grants and farewells that a revocation names, and the predecessors of lifted suspensions.
     named_records: BTreeSet<RecordId>,
     /// The last grants and revocations of each authority that count.
     acted: BTreeMap<NodeKey, standing::UpTo>,
-    /// What the first node has confirmed of the second node's acts.
+    /// The acts of the second node that the first node has confirmed.
     receipts: BTreeMap<(NodeKey, NodeKey), standing::UpTo>,
     /// The latest statement of each node about levels.
     statements: BTreeMap<NodeKey, LevelStatement>,
@@ -64,12 +64,12 @@ pub struct MeshTrust {
     pinned: FormatLevel,
 }
 
-/// Why a record does not count. It is kept, handed on, and listed with this reason.
+/// The reason a record does not count. The record is still stored, forwarded, and listed with this reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum VoidReason {
     /// Of a format this version can't interpret.
     Format,
-    /// The value is no value of its kind.
+    /// The value is invalid for its kind.
     Value,
     /// Its grant is not known here (yet), or does not count.
     NoGrant,
@@ -77,19 +77,19 @@ pub enum VoidReason {
     OthersGrant,
     /// Its grant does not allow this.
     NoRight,
-    /// The node or the grant had ended before it, by this record.
+    /// The given record revoked the node or the grant before this one was written.
     Revoked(RecordId),
     /// Its author is declared compromised by this record, and nobody endorsed it.
     NotEndorsed(RecordId),
-    /// Its author, an authority, was suspended by this record, and the root has not spoken.
+    /// Its author, an authority, was suspended by this record, and the root has not lifted the suspension.
     Suspended(RecordId),
     /// It was written under a tag mode or epoch the project never had.
     Epoch,
     /// The project's tags had a home, and its author's site was not it.
     NotHome,
-    /// It shows another name than its scope binds.
+    /// Its project name differs from the one that its scope binds.
     Scope,
-    /// Its key is no key of its kind.
+    /// Its key is invalid for its kind.
     Key,
     /// It names a record of another scope or key as its predecessor.
     Prev,
@@ -97,13 +97,13 @@ pub enum VoidReason {
     Retracted,
 }
 
-/// The judge of records: [`MeshTrust`], or a stand-in in a test of what stands above it.
+/// The check of a record's authorization: [`MeshTrust`], or a stub in tests of higher layers.
 pub trait Judge {
-    /// Whether the record counts as far as its author's rights go. `action` is what it needs; `project` the name its
-    /// scope is bound to, when that is known.
+    /// Checks the record against its author's rights. `action` is the permission it needs, and `project` the name its
+    /// scope is bound to, if known.
     ///
     /// # Errors
-    /// Why it is void.
+    /// The reason it is void.
     fn judge(
         &self,
         record: &Record,
@@ -114,6 +114,6 @@ pub trait Judge {
     /// The site a grant was given to.
     fn site(&self, grant: &RecordId) -> Option<&str>;
 
-    /// Whether anything about the scope stands in the way of calling it judged: a verdict whose lists are not here.
+    /// Whether the scope is fully evaluated. It is not while the lists of a revocation are missing.
     fn is_judged(&self, scope: &ScopeId) -> bool;
 }

@@ -1,8 +1,8 @@
-//! Receipts keep a suspension from taking anything back.
+//! Receipts, which keep a suspension from undoing earlier acts.
 //!
 //! A suspension names the last acts that its author had seen, and a thief can claim to have seen none. So authorities
-//! of equal rank confirm each other's grants and revocations as they arrive, and a suspension spares what its author
-//! has confirmed.
+//! of equal rank confirm each other's grants and revocations as they arrive, and a suspension spares the acts its
+//! author has confirmed.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! What the revocations of a node say together about its records.
+//! The combined effect of a node's revocations on its records.
 //!
-//! A record has to pass every revocation that is not replaced. A verdict replaces another scope by scope, once its own
-//! lists for that scope are here, so a correction never leaves a scope unjudged.
+//! A record must pass every revocation that is not replaced. A revocation replaces another scope by scope, once its own
+//! lists for that scope have arrived, so a correction never leaves a scope unprotected.
 
 use super::standing::{Ending, Extent, reaches};
 use super::{MeshTrust, Target, VoidReason};
@@ -15,7 +15,7 @@ impl Ending {
         matches!(self.target, Target::Node(_)) && self.below.is_none()
     }
 
-    /// For a verdict that reaches the scope: whether its lists are here.
+    /// Whether the lists for the scope have arrived. `None` unless this is a compromise that reaches the scope.
     fn has_lists(&self, scope: &ScopeId) -> Option<bool> {
         let Extent::Endorsed(_, scopes) = &self.extent else { return None };
         let unnamed = self.terms.as_ref().is_some_and(|terms| terms.reaches(scope)).then_some(true);
@@ -35,7 +35,7 @@ impl Ending {
         if let Extent::UpTo(last) = &self.extent {
             return (!reaches(last, record.body()?.position)).then_some(VoidReason::Revoked(id));
         }
-        // Nothing is void while the lists are on their way.
+        // Nothing is void until the lists arrive.
         let scope = record.scope();
         (self.has_lists(&scope)? && !self.endorses(&scope, &record.id())).then_some(VoidReason::NotEndorsed(id))
     }
@@ -62,7 +62,7 @@ impl MeshTrust {
         })
     }
 
-    /// Whether the verdicts on its author keep the record. `None`: none has decided on it.
+    /// Whether the revocations of its author keep the record. `None` if none has decided on it.
     pub fn ruling(&self, record: &Record) -> Option<bool> {
         if self.voided(record).is_some() {
             return Some(false);
@@ -79,7 +79,7 @@ impl MeshTrust {
         verdicts.filter(move |(id, ending)| !self.is_replaced(&node, id, ending)).map(|(_, ending)| ending)
     }
 
-    /// The time of the theft according to the verdicts in force: the earliest, or without terms the one stated last.
+    /// The time of the theft according to the revocations in force: the earliest, or without terms the one stated last.
     #[must_use]
     pub fn compromised_since(&self, node: &NodeKey) -> Option<Timestamp> {
         let since = |ending: &Ending| ending.compromise().map(|verdict| verdict.since);
@@ -89,13 +89,13 @@ impl MeshTrust {
         self.verdicts_in_force(*node).max_by_key(|ending| ending.written).and_then(since)
     }
 
-    /// Whether a verdict on the node reaches the scope and no lists are missing, or there is no verdict.
+    /// Whether the node is not declared compromised, or a revocation of it reaches the scope and no lists are missing.
     pub(super) fn is_judged_for(&self, node: NodeKey, scope: &ScopeId) -> bool {
         let verdicts: Vec<Option<bool>> = self.verdicts_in_force(node).map(|ending| ending.has_lists(scope)).collect();
         verdicts.is_empty() || (verdicts.contains(&Some(true)) && !verdicts.contains(&Some(false)))
     }
 
-    /// Whether a list that counts for a verdict on the node names this record.
+    /// Whether a list that counts for a revocation of the node names this record.
     #[must_use]
     pub fn is_endorsed(&self, node: &NodeKey, scope: &ScopeId, id: &RecordId) -> bool {
         self.endings(node).any(|(_, ending)| ending.endorses(scope, id))

@@ -1,4 +1,4 @@
-//! What the evaluation found out of each grant and node, and the questions it answers. Owned by [`MeshTrust`].
+//! The evaluated state of each grant and node, and queries on it. Owned by [`MeshTrust`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use crate::identity::NodeKey;
 use crate::record::{GrantAction, Incarnation, MeshId, Position, Record, RecordId, RecordKind, ScopeId};
 use crate::{ProjectName, Timestamp};
 
-/// Last places by incarnation.
+/// The last sequence number of each incarnation.
 pub(super) type UpTo = BTreeMap<Incarnation, u64>;
 
 /// A grant that counts.
@@ -17,14 +17,14 @@ pub(super) struct Counted {
     pub(super) grant: Arc<Grant>,
     /// See [`MeshTrust::is_unreadable`].
     pub(super) is_unreadable: bool,
-    /// When it was written, as its author says.
+    /// The time of writing, as claimed by its author.
     pub(super) written: Timestamp,
     pub(super) level: u32,
     /// The grant its issuer used; `None`: the root.
     pub(super) issuer: Option<RecordId>,
 }
 
-/// Where a node stands.
+/// The trust state of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Standing {
     pub(super) level: u32,
@@ -41,7 +41,7 @@ pub(super) struct Ending {
     pub(super) author: NodeKey,
     pub(super) written: Timestamp,
     pub(super) target: Target,
-    /// It ends only what was issued under this grant.
+    /// If set, it revokes only what was issued under this grant.
     pub(super) below: Option<RecordId>,
     /// Whether an authority chose the last positions, and not the node by its farewell.
     pub(super) narrows: bool,
@@ -49,7 +49,7 @@ pub(super) struct Ending {
     pub(super) terms: Option<VerdictTerms>,
 }
 
-/// What stands of a node's records after an ending.
+/// The records of a node that stay valid after a revocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Extent {
     Everything,
@@ -57,22 +57,22 @@ pub(super) enum Extent {
     Endorsed(Compromise, BTreeMap<ScopeId, Judged>),
 }
 
-/// A scope of a verdict.
+/// The state of one scope in a revocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Judged {
-    /// Whether the lists the verdict names are here. Until then it voids nothing.
+    /// Whether the lists that the revocation names have arrived. Until then it voids nothing.
     pub(super) complete: bool,
     pub(super) endorsed: Arc<BTreeSet<RecordId>>,
 }
 
-/// How a node is received when it connects.
+/// The access that a connecting node gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Handshake {
-    /// As a peer, under this grant.
+    /// Full access as a peer, under this grant.
     Full(RecordId),
-    /// To get a new grant and to hand over what it wrote.
+    /// Only to get a new grant and to hand over its records.
     RenewOnly,
-    /// Not at all.
+    /// No access.
     Refused,
 }
 
@@ -126,7 +126,7 @@ impl RightExtent {
 }
 
 impl MeshTrust {
-    /// The root all trust begins at.
+    /// The root of all trust.
     #[must_use]
     pub const fn root(&self) -> &NodeKey {
         &self.root
@@ -162,14 +162,15 @@ impl MeshTrust {
         self.nodes.keys().copied()
     }
 
-    /// The latest time at which a grant, or one of those it descends from, was written: it has passed, as those say who
-    /// could end the site that has it.
+    /// Returns the latest write time of a grant and its ancestors. That time has passed, according to authorities that
+    /// could revoke the site anyway.
     #[must_use]
     pub fn passed(&self, grant: &RecordId) -> Option<Timestamp> {
         self.chain(grant).map(|counted| counted.written).max()
     }
 
-    /// The rights of a grant and of those it descends from, its own first: grants with the same may do the same.
+    /// Returns the rights of a grant and its ancestors, its own first. Grants with equal results have equal
+    /// permissions.
     #[must_use]
     pub fn rights_of(&self, grant: &RecordId) -> Vec<Vec<GrantRight>> {
         self.chain(grant).map(|counted| counted.grant.rights.clone()).collect()
@@ -180,7 +181,7 @@ impl MeshTrust {
         self.nodes.get(node).into_iter().flat_map(|standing| standing.grants.iter().copied())
     }
 
-    /// Nodes whose records may be worth something else than before, by this trust or the earlier one.
+    /// Returns the nodes whose records may differ in validity between this trust and `earlier`.
     #[must_use]
     pub fn changed_since(&self, earlier: &Self) -> BTreeSet<NodeKey> {
         let nodes: BTreeSet<&NodeKey> = self.nodes.keys().chain(earlier.nodes.keys()).collect();
@@ -189,20 +190,20 @@ impl MeshTrust {
             own != other
                 || own.is_some_and(|standing| standing.grants.iter().any(|id| self.chain(id).ne(earlier.chain(id))))
         };
-        // A verdict on one node lets another endorse, whose own standing does not show it.
+        // A revocation of one node can let another endorse, which that node's own state does not show.
         let asked: BTreeSet<NodeKey> = self.asked().symmetric_difference(&earlier.asked()).map(|(_, by)| *by).collect();
         nodes.into_iter().filter(differs).copied().chain(asked).collect()
     }
 
-    /// Whom verdicts name as the author of their lists, and in which scopes.
+    /// Returns the list authors that revocations name, with their scopes.
     fn asked(&self) -> BTreeSet<(ScopeId, NodeKey)> {
         let verdicts =
             self.nodes.values().flat_map(|standing| standing.endings.values().filter_map(Ending::compromise));
         verdicts.flat_map(|verdict| verdict.scopes.iter().map(|(scope, lists)| (*scope, lists.by))).collect()
     }
 
-    /// A grant and those it was issued under, up to the root's; an issuer's grant that does not count ends it early,
-    /// which can't be for one that does.
+    /// Returns a grant and its ancestors, up to the root's. An invalid ancestor would end the chain early, which cannot
+    /// happen for a valid grant.
     fn chain(&self, id: &RecordId) -> impl Iterator<Item = &Counted> {
         std::iter::successors(self.grants.get(id), |counted| self.grants.get(counted.issuer.as_ref()?))
     }
@@ -226,7 +227,7 @@ impl MeshTrust {
         self.chain(grant).all(|counted| counted.grant.rights.contains(&right))
     }
 
-    /// The numeric ids a grant may give out: its own as far as they lie within its issuer's.
+    /// Returns the ids that a grant may issue: its own block, clipped to its issuer's.
     #[must_use]
     pub fn ids(&self, grant: &RecordId) -> IdBlock {
         let (mut first, mut end) = (0, 1 << 31);
@@ -243,25 +244,26 @@ impl MeshTrust {
         }
     }
 
-    /// Whether any verdict says so, its lists here or not.
+    /// Whether any revocation declares the node compromised, whether or not its lists have arrived.
     #[must_use]
     pub fn is_compromised(&self, node: &NodeKey) -> bool {
         self.nodes.get(node).is_some_and(|standing| standing.endings.values().any(|end| end.compromise().is_some()))
     }
 
-    /// How to receive a node. `flagged`: it said two different things at one place, and has not begun anew since.
+    /// Returns the access of a connecting node. `flagged` means that it wrote two different records at one position and
+    /// has not begun a new incarnation since.
     #[must_use]
     pub fn handshake(&self, node: &NodeKey, now: Timestamp, flagged: bool) -> Handshake {
         let Some(standing) = self.nodes.get(node) else { return Handshake::Refused };
         let sound: Vec<RecordId> = standing.grants.iter().filter(|id| !self.has_ended(standing, id)).copied().collect();
-        // That a grant is here shows that the time of its writing has passed, whatever the clock here says.
+        // A stored grant proves that its write time has passed, whatever the local clock says.
         let begun = |id: &&RecordId| {
             self.grants.get(*id).is_some_and(|counted| counted.grant.not_before <= now.max(counted.written))
         };
         let holds = |id: &&RecordId| {
             !flagged && !self.is_unreadable(id) && self.grant(id).is_some_and(|grant| now <= grant.not_after)
         };
-        // Of several that which allows most: who may give grants can't lessen a site by one more.
+        // Pick the grant that allows the most, so that an issuer cannot restrict a site by adding one.
         let worth = |id: &&RecordId| self.grant(id).map(|grant| (grant.rights.len(), grant.not_after, **id));
         match sound.iter().filter(begun).filter(holds).max_by_key(worth) {
             Some(id) => Handshake::Full(*id),
@@ -270,7 +272,7 @@ impl MeshTrust {
         }
     }
 
-    /// Whether a verdict ends this grant of the node.
+    /// Whether a revocation ends this grant of the node.
     fn has_ended(&self, standing: &Standing, id: &RecordId) -> bool {
         standing.endings.values().any(|ending| self.ends(ending, id))
     }
@@ -284,19 +286,19 @@ impl MeshTrust {
         is_meant && self.is_below(id, ending.below)
     }
 
-    /// The grants of a node that no verdict ended; they may have lapsed.
+    /// Returns the unrevoked grants of a node. They may have expired.
     pub fn sound_grants(&self, node: &NodeKey) -> impl Iterator<Item = RecordId> {
         let standing = self.nodes.get(node).into_iter();
         standing.flat_map(|standing| standing.grants.iter().copied().filter(|id| !self.has_ended(standing, id)))
     }
 
-    /// Of these the one that lasts longest.
+    /// Returns the unrevoked grant of a node that expires last.
     #[must_use]
     pub fn lasting(&self, node: &NodeKey) -> Option<RecordId> {
         self.sound_grants(node).max_by_key(|id| (self.grant(id).map(|grant| (grant.not_after, grant.serial)), *id))
     }
 
-    /// The grants that prove this one, the root's first, it last; none when it does not count.
+    /// Returns the chain of grants from the root's down to this one. Empty if it does not count.
     #[must_use]
     pub fn path(&self, id: &RecordId) -> Vec<RecordId> {
         let first = Some(*id).filter(|id| self.grants.contains_key(id));
@@ -305,21 +307,21 @@ impl MeshTrust {
         path
     }
 
-    /// Whether acts under this grant have a say over the node: it stands further from the root.
+    /// Whether acts under this grant can affect the node, because the node is further from the root.
     #[must_use]
     pub fn is_above(&self, grant: &RecordId, node: &NodeKey) -> bool {
         let (counted, standing) = (self.grants.get(grant), self.nodes.get(node));
         counted.zip(standing).is_some_and(|(counted, standing)| counted.level < standing.level)
     }
 
-    /// Whether this grant stands no further from the root than the node: then acts under it can suspend it.
+    /// Whether this grant is no further from the root than the node, so that acts under it can suspend the node.
     #[must_use]
     pub fn is_beside(&self, grant: &RecordId, node: &NodeKey) -> bool {
         let (counted, standing) = (self.grants.get(grant), self.nodes.get(node));
         counted.zip(standing).is_some_and(|(counted, standing)| counted.level <= standing.level)
     }
 
-    /// Whether another authority suspended this one, and the root has not spoken.
+    /// Whether another authority suspended this one, and the root has not lifted the suspension.
     #[must_use]
     pub fn is_suspended(&self, node: &NodeKey) -> bool {
         self.nodes.get(node).is_some_and(|standing| !standing.suspended.is_empty())
@@ -329,7 +331,7 @@ impl MeshTrust {
         above.is_none_or(|above| self.chain(id).any(|counted| counted.issuer == Some(above)))
     }
 
-    /// What rights, endings and suspensions say of a record.
+    /// Checks a record against rights, revocations and suspensions.
     pub(super) fn weigh(
         &self,
         record: &Record,
@@ -363,7 +365,8 @@ impl MeshTrust {
         Ok(())
     }
 
-    /// A scope no authority may read is endorsed by whom the verdict names, who need not be one.
+    /// Whether a revocation names the record's author as the endorser of its scope. For a scope that no authority may
+    /// read, that need not be an authority.
     fn is_asked_to_endorse(&self, record: &Record, kind: RecordKind) -> bool {
         let named = |ending: &Ending| {
             let lists = ending.compromise().and_then(|verdict| verdict.scopes.get(&record.scope()));

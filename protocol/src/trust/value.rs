@@ -1,4 +1,4 @@
-//! What the records of the trust scope say. No state; see `trust` for what follows from it.
+//! The values of the records in the trust scope. The `trust` module evaluates them.
 
 use std::collections::BTreeMap;
 
@@ -12,22 +12,22 @@ use crate::record::{FormatLevel, GrantAction, KindValue, Position, Record, Recor
 /// Most ids an endorsement lists: with its frame it stays below the limit of a value.
 pub const MAX_ENDORSED: usize = 1500;
 
-/// A node is let in. The key of its record is the node's.
+/// The admission of a node. The record's key is the node's key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// To whom.
+    /// The admitted node.
     pub node: NodeKey,
     /// The site it stands for.
     pub site: String,
     /// Facts about the site that policies select by: region, uplink, tier.
     pub labels: BTreeMap<String, String>,
-    /// What it may do.
+    /// The node's rights.
     pub rights: Vec<GrantRight>,
-    /// Which numeric ids it may give out.
+    /// The numeric ids it may issue.
     pub ids: IdBlock,
-    /// From when it opens handshakes.
+    /// The start of its validity for handshakes.
     pub not_before: Timestamp,
-    /// Until when. Governs handshakes only, never whether a record counts.
+    /// The end of its validity for handshakes. It never affects whether a record counts.
     pub not_after: Timestamp,
     /// Counts the grants of this node by this issuer.
     pub serial: u64,
@@ -47,7 +47,8 @@ impl KindValue for Grant {
         later
     }
 
-    /// Lapsed: it opens no handshake. The rights stay, because the records written under it count by them.
+    /// Treats the grant as expired, so it allows no handshake. The rights stay, because the records written under it
+    /// depend on them.
     fn strictest(self) -> Self {
         Self { not_after: Timestamp(0), ..self }
     }
@@ -56,13 +57,13 @@ impl KindValue for Grant {
 /// One thing a grant allows.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct GrantRight {
-    /// What.
+    /// The permitted action.
     pub action: GrantAction,
-    /// Where.
+    /// The extent to which it applies.
     pub over: RightExtent,
 }
 
-/// Where a right holds.
+/// The scopes in which a right applies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RightExtent {
     /// Everywhere, mesh-wide settings and trust included.
@@ -76,9 +77,9 @@ pub enum RightExtent {
 /// Numbers `first..first + count`, positive 32-bit ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdBlock {
-    /// The first.
+    /// The first id.
     pub first: u32,
-    /// How many.
+    /// The number of ids.
     pub count: u32,
 }
 
@@ -89,41 +90,41 @@ impl IdBlock {
     /// The first block: that of the site a mesh began with.
     pub const LONE: Self = Self { first: 0, count: Self::SIZE };
 
-    /// All blocks: what the first site of a mesh may share out.
+    /// All blocks, which the first site of a mesh may distribute.
     pub const ALL: Self = Self { first: 0, count: 1 << 31 };
 
-    /// Of these, the first block: what a site gives out itself that may share out more.
+    /// Returns the first block of this range, which a site that distributes blocks uses itself.
     #[must_use]
     pub const fn own(self) -> Self {
         Self { first: self.first, count: if self.count < Self::SIZE { self.count } else { Self::SIZE } }
     }
 
-    /// Whether none is in both.
+    /// Whether the blocks are disjoint.
     #[must_use]
     pub const fn is_apart_from(self, other: Self) -> bool {
         self.first as u64 + self.count as u64 <= other.first as u64
             || other.first as u64 + other.count as u64 <= self.first as u64
     }
 
-    /// Whether all of another are in it.
+    /// Whether it contains all of `other`.
     #[must_use]
     pub const fn includes(self, other: Self) -> bool {
         self.first <= other.first && self.first as u64 + self.count as u64 >= other.first as u64 + other.count as u64
     }
 
-    /// Whether an id is one of these. 0 is none.
+    /// Whether an id is in the block. 0 never is.
     #[must_use]
     pub const fn contains(&self, id: u32) -> bool {
         id > 0 && id >= self.first && id - self.first < self.count && id <= i32::MAX.cast_unsigned()
     }
 }
 
-/// A node or a grant ends, or ends in part. Several: the strictest holds, unless it is replaced.
+/// The full or partial revocation of a node or a grant. Of several, the strictest applies unless it is replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revocation {
-    /// Whom it is about.
+    /// The node or grant that is revoked.
     pub target: Target,
-    /// What becomes of it.
+    /// The effect of the revocation.
     pub verdict: RevocationVerdict,
     /// Selects the rules of [`VerdictTerms`] for a compromise. Other verdicts ignore it.
     pub terms: Option<VerdictTerms>,
@@ -182,7 +183,7 @@ impl KindValue for Revocation {
     }
 }
 
-/// Whom a revocation is about.
+/// The target of a revocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Target {
     /// A node under all its grants.
@@ -191,29 +192,29 @@ pub enum Target {
     Grant(RecordId),
 }
 
-/// What a revocation says.
+/// The effect of a revocation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RevocationVerdict {
-    /// No more handshakes. What the node wrote stands: all of it, or up to its own farewell when one is named.
+    /// No more handshakes. The node's records stay valid: all of them, or up to its own farewell if one is named.
     Retired {
         /// The node's farewell, signed by itself.
         farewell: Option<RecordId>,
     },
-    /// Records stand up to these places; of incarnations not named, none.
+    /// Records stay valid up to these positions. Those of unlisted incarnations are void.
     Narrowed {
-        /// The last place of each incarnation.
+        /// The last position of each incarnation.
         last: Vec<Position>,
     },
-    /// Nothing stands but what is endorsed.
+    /// Only endorsed records stay valid.
     Compromised(Compromise),
 }
 
-/// A node fell into other hands.
+/// The declaration that a node is compromised.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compromise {
-    /// From when on, as far as one knows. No record is judged by it.
+    /// The estimated time of the compromise. No record's validity depends on it.
     pub since: Timestamp,
-    /// The scopes judged, each with its endorsement lists. Without [`VerdictTerms`], nothing is void in other scopes.
+    /// The covered scopes, each with its endorsement lists. Without [`VerdictTerms`], nothing is void in other scopes.
     pub scopes: BTreeMap<ScopeId, EndorsementLists>,
     /// The authorities that the root relies on. Without [`VerdictTerms`], all their endorsements count.
     pub endorsers: Vec<NodeKey>,
@@ -222,26 +223,26 @@ pub struct Compromise {
 /// The endorsement lists of a scope, written before the verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndorsementLists {
-    /// Who wrote them: the verdict's author, or the home site's node of a scope no authority may read.
+    /// Their author: the verdict's author, or the home site's node for a scope that no authority may read.
     pub by: NodeKey,
-    /// Which of the author's lists.
+    /// The number that identifies the list among the author's.
     pub list: u64,
-    /// How many records they take.
+    /// The number of records they take.
     pub count: u32,
     /// BLAKE3 over their ids in ascending order. With [`VerdictTerms`]: the id of the last record, and each record but
     /// the first begins its list with the id of the one before.
     pub digest: [u8; 32],
 }
 
-/// Records of a node that stand. Written in the scope they belong to; the key of its record is free.
+/// A list of a node's records that stay valid. It is written in their scope, under any key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endorsement {
-    /// Whose records.
+    /// The author of the endorsed records.
     pub node: NodeKey,
-    /// The list it is a part of, a random number: a verdict names it, and what is endorsed later belongs to none of
-    /// those it names.
+    /// The random number of the list it is part of. A verdict names the list, and later endorsements belong to no list
+    /// that it names.
     pub list: u64,
-    /// Which, at most [`MAX_ENDORSED`].
+    /// The endorsed records, at most [`MAX_ENDORSED`].
     pub records: Vec<RecordId>,
 }
 
@@ -265,14 +266,16 @@ impl KindValue for Endorsement {
     }
 }
 
-/// One authority stops another until the root speaks: acts of trust it wrote behind these places do not count.
+/// One authority's suspension of another until the root decides. The suspended node's acts of trust after the given
+/// positions do not count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Suspension {
-    /// Whom.
+    /// The suspended node.
     pub node: NodeKey,
-    /// Lifts an earlier suspension of that node; only the root's word does.
+    /// Whether this lifts an earlier suspension of that node, which only the root can do.
     pub lifted: bool,
-    /// The last places the author had seen; incarnations not named: none. The author's receipts extend them.
+    /// The last positions the author had seen. Nothing is spared of unlisted incarnations. The author's receipts extend
+    /// them.
     pub last: Vec<Position>,
 }
 
@@ -295,10 +298,10 @@ impl KindValue for Suspension {
     }
 }
 
-/// The places up to which a node's own records go.
+/// A node's statement of the positions at which its own records end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Farewell {
-    /// The last place of each of its incarnations.
+    /// The last position of each of its incarnations.
     pub last: Vec<Position>,
 }
 

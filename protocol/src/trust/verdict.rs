@@ -33,7 +33,7 @@ pub struct VerdictOrder {
     pub grant: Option<RecordId>,
     /// The time of the theft. `None`: that of the verdict in force, or else now.
     pub since: Option<Timestamp>,
-    /// The present time.
+    /// The current time.
     pub now: Timestamp,
 }
 
@@ -48,7 +48,7 @@ struct Candidate {
     is_void: bool,
 }
 
-/// See the module.
+/// A draft that decides which records of a compromised node stay valid.
 #[derive(Debug)]
 pub struct VerdictDraft<'a> {
     trust: &'a MeshTrust,
@@ -81,8 +81,8 @@ impl<'a> VerdictDraft<'a> {
         self.order.since.or(self.earlier).unwrap_or(self.order.now)
     }
 
-    /// Takes note of a record of any author. `had_arrived`: whether it was here before [`VerdictDraft::since`]. If that
-    /// is unknown, the record's own time decides.
+    /// Adds a record of any author. `had_arrived` is whether it arrived before [`VerdictDraft::since`]. If that is
+    /// unknown, the record's own time decides.
     pub fn see(&mut self, held: &StoredRecord, had_arrived: Option<bool>) {
         let (record, since) = (&held.record, self.since());
         if self.trust.bearing(record, held.value.as_deref()) != TrustImpact::None {
@@ -93,7 +93,7 @@ impl<'a> VerdictDraft<'a> {
         let in_time = had_arrived.unwrap_or_else(|| record.time().moment() < since);
         let ruling = self.trust.ruling(record);
         let is_void = ruling == Some(false);
-        // A void record that no list has may be dated back by the thief. Only a later time brings it back.
+        // The thief may have backdated a void record that is in no list. Only a later time of theft restores it.
         let may_return = self.earlier.is_some_and(|earlier| earlier < since)
             || self.trust.is_endorsed(&self.order.node, &record.scope(), &record.id());
         let stays = match self.order.since {
@@ -192,7 +192,7 @@ impl<'a> VerdictDraft<'a> {
         self.outcome(VerdictTerms::LEVEL).levels(self.order.by).level()
     }
 
-    /// How the records that the draft has seen will be judged after the verdict.
+    /// Returns the trust state after the verdict, for the records that the draft has seen.
     #[must_use]
     pub fn outcome(&self, level: FormatLevel) -> MeshTrust {
         if self.is_repeat() {
@@ -222,7 +222,8 @@ impl<'a> VerdictDraft<'a> {
         Compromise { since: self.since(), scopes: BTreeMap::new(), endorsers }
     }
 
-    /// What to write in a mesh of this level; `None` if nothing. `list` is a fresh random number.
+    /// Returns the records to write in a mesh of this level, or `None` if there are none. `list` is a fresh random
+    /// number.
     #[must_use]
     pub fn plan(&self, level: FormatLevel, list: u64) -> Option<VerdictPlan> {
         if self.is_repeat() {

@@ -1,4 +1,4 @@
-//! Which manifests of a repository are alive, and what they weigh: read off the kept view, from live versions alone.
+//! The live manifests of a repository and their size, read from the stored view using only live versions.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +13,11 @@ use crate::{Digest, RepositoryName};
 pub struct Alive {
     /// Whether it has an undeleted version of its own; otherwise it lives through a tag or another manifest.
     pub own: bool,
-    /// The version that describes it; `None`: it is named, and nobody here ever pushed it.
+    /// The version that describes it. `None` if it is referenced but no push of it is known here.
     pub described: Option<RecordId>,
 }
 
-/// What the live manifests of a scope weigh.
+/// The storage used by the live manifests of a scope.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     /// Bytes, each manifest and blob counted once; where authors claim different sizes, the greatest.
@@ -34,7 +34,7 @@ impl Usage {
     }
 }
 
-/// From which heads of the tags manifests are reached.
+/// The tag heads from which manifests are reached.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Through {
     Live,
@@ -53,7 +53,8 @@ impl<K: ViewStore> View<K> {
         self.reached(records, scope, repository, Through::Live)
     }
 
-    /// Those, and what the losers of tag conflicts reach: nothing of a conflict may go until it is resolved.
+    /// Returns the live manifests and those that the losers of tag conflicts reach. Nothing in a conflict may be
+    /// removed until it is resolved.
     #[must_use]
     pub fn pinned(
         &self,
@@ -90,7 +91,7 @@ impl<K: ViewStore> View<K> {
             let view = self.topic(&topic);
             let described = view.live.or(view.said.map(|rank| rank.id));
             found.insert(digest, Alive { own: view.live.is_some(), described });
-            // What any head claims is held: who lies about children can make them stay, not go.
+            // Keep the children that any head claims, so that a lie can retain them but not remove them.
             let mut says = self.heads_through(&topic, &view, Through::AllHeads);
             if says.is_empty() {
                 says.extend(described);
@@ -111,7 +112,7 @@ impl<K: ViewStore> View<K> {
         self.kept().heads(topic, false, usize::MAX).into_iter().map(|rank| rank.id).collect()
     }
 
-    /// The heads of a topic that are no deletes: the live one first, then the others, the greater before the lesser.
+    /// Returns the heads of a topic that are not deletes: the live one first, then the others in descending rank.
     #[must_use]
     pub fn heads(&self, topic: &Topic) -> Vec<RecordId> {
         self.heads_of(topic, &self.topic(topic))
@@ -129,7 +130,7 @@ impl<K: ViewStore> View<K> {
         names
     }
 
-    /// What the live manifests of a scope weigh, against its quota.
+    /// Returns the size of a scope's live manifests, and its quota.
     #[must_use]
     pub fn usage(&self, records: &impl RecordLookup, scope: &ScopeId) -> Usage {
         let mut sizes: BTreeMap<Digest, u64> = BTreeMap::new();

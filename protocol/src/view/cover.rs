@@ -1,24 +1,24 @@
-//! Which versions cover which: reachability with circles, over places in a list.
+//! The covering relation between versions: reachability in a graph that may have cycles, over list indexes.
 //!
-//! Edges lead from a version to those it follows. Hashes alone allow no circle; an author that lies or was rolled back
-//! closes one by writing at a smaller place what follows a record it wrote at a greater. All of a circle cover the
-//! same, and none another. A rolled-back author repairs that: see `hidden`.
+//! Edges lead from a version to those it follows. Hashes alone allow no cycle. An author that lies or was rolled back
+//! closes one by writing, at a lower position, a record that follows its own at a higher position. All versions of a
+//! cycle cover the same versions, but not each other. A rolled-back author repairs that: see `hidden`.
 
-/// What became of one node of the graph.
+/// The result for one node of the graph.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Covered {
     /// Whether it is a head: valid, and no valid node that passes its guard reaches it without being reached.
     pub(super) head: bool,
-    /// Whether it lies on a circle.
+    /// Whether it lies on a cycle.
     pub(super) circular: bool,
 }
 
 /// The epochs of a valid node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Epochs {
-    /// The one it was written in.
+    /// The epoch it was written in.
     pub(super) own: u32,
-    /// The least from which it can be covered.
+    /// The lowest epoch from which it can be covered.
     pub(super) guard: u32,
 }
 
@@ -28,7 +28,7 @@ pub(super) fn heads(edges: &[Vec<usize>], valid: &[Option<Epochs>]) -> Vec<Cover
     let mut found = vec![Covered::default(); edges.len()];
     // For each node, the greatest epoch of the valid nodes that reach it.
     let mut reached_from: Vec<Option<u32>> = vec![None; edges.len()];
-    // Circles come after all that they reach; so from the last on, whatever covers a circle is done before it.
+    // Each component comes after all that it reaches, so in reverse order everything that covers it is handled first.
     for circle in circles.iter().rev() {
         let above = circle.iter().filter_map(|&node| reached_from[node]).max();
         let passed_on = circle.iter().filter_map(|&node| valid[node]).map(|epochs| epochs.own).max().max(above);
@@ -36,7 +36,7 @@ pub(super) fn heads(edges: &[Vec<usize>], valid: &[Option<Epochs>]) -> Vec<Cover
             let head = valid[node].is_some_and(|epochs| above.is_none_or(|above| above < epochs.guard));
             found[node] = Covered { head, circular: circle.len() > 1 };
         }
-        // Marks the circle itself too, which no longer matters.
+        // This also marks the component itself, which no longer matters.
         for &next in circle.iter().flat_map(|&node| &edges[node]) {
             reached_from[next] = reached_from[next].max(passed_on);
         }
@@ -44,8 +44,8 @@ pub(super) fn heads(edges: &[Vec<usize>], valid: &[Option<Epochs>]) -> Vec<Cover
     found
 }
 
-/// The strongly connected parts, each after every part it reaches (Tarjan 1972), without recursion: a chain may have as
-/// many versions as its author liked.
+/// Returns the strongly connected components, each after every one it reaches (Tarjan 1972). Iterative, because an
+/// author can make a chain arbitrarily long.
 fn circles(edges: &[Vec<usize>]) -> Vec<Vec<usize>> {
     const UNSEEN: usize = usize::MAX;
     let mut order = vec![UNSEEN; edges.len()];
@@ -101,7 +101,7 @@ mod tests {
 
     use super::*;
 
-    /// The definition, word for word.
+    /// A literal implementation of the definition.
     fn by_definition(edges: &[Vec<usize>], valid: &[Option<Epochs>]) -> Vec<Covered> {
         let count = edges.len();
         let mut reaches = vec![vec![false; count]; count];

@@ -1,19 +1,20 @@
-//! What is in force while heads contradict each other: in what guards access, the stricter.
+//! The value in force while heads conflict. For anything that guards access, it is the stricter one.
 
 use super::{Rank, Topic, View, ViewStore};
 use crate::record::value::Value;
 use crate::record::{RecordId, RecordKind, RecordLookup};
 
-/// What a head says.
+/// The rank and value of a head.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Said {
-    /// By what it competes.
+    /// Its rank among the heads.
     pub rank: Rank,
     /// Its value; `None`: a delete.
     pub value: Option<Value>,
 }
 
-/// What the heads of a topic come to, by the rules of their kind ([`crate::record::KindValue`]); `None`: nothing, or deleted.
+/// Merges the heads of a topic by the rules of their kind ([`crate::record::KindValue`]). `None` if there is no value
+/// or it is deleted.
 #[must_use]
 pub fn effective(kind: RecordKind, mut heads: Vec<Said>) -> Option<Value> {
     heads.sort_by_key(|head| head.rank);
@@ -21,8 +22,8 @@ pub fn effective(kind: RecordKind, mut heads: Vec<Said>) -> Option<Value> {
 }
 
 impl<K: ViewStore> View<K> {
-    /// What is in force for a topic. A head whose value is not here says nothing; none of the kinds where the stricter
-    /// counts may lack it.
+    /// Returns the value in force for a topic. A head whose value is missing is ignored. Kinds where the stricter value
+    /// wins may never lack it.
     #[must_use]
     pub fn in_force(&self, records: &impl RecordLookup, topic: &Topic) -> Option<Value> {
         let deletes = self.kept().heads(topic, true, usize::MAX);
@@ -34,7 +35,7 @@ impl<K: ViewStore> View<K> {
     }
 }
 
-/// The value of a record, as far as it is here.
+/// Returns the decoded value of a record, if it is stored.
 pub(super) fn value_of(records: &impl RecordLookup, kind: RecordKind, id: &RecordId) -> Option<Value> {
     Value::read(kind, records.get(id)?.value.as_deref()?).ok()
 }

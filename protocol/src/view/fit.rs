@@ -10,7 +10,7 @@ use crate::record::value::{ManifestValue, TagValue, Value};
 use crate::record::{FormatLevel, GrantAction, MAX_PREV, RecordId, RecordKind, RecordLookup, ValueLayout as _};
 use crate::trust::MeshTrust;
 
-/// Why a site does not write a tag or a delete: the record would have no effect.
+/// The reason a site rejects a tag or a delete whose record would have no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ContentRefusal {
     /// The site has no right to delete, and another site wrote the tag or manifest.
@@ -33,8 +33,8 @@ impl ContentRefusal {
 }
 
 impl<K: ViewStore> View<K> {
-    /// The value that `author` has to write under `grant` in place of `value`; `None`: no other. The home guards its tags,
-    /// and a site without the right to delete withdraws.
+    /// Returns the value that `author` must write under `grant` in place of `value`, or `None` if it needs no change.
+    /// The home guards its tags, and a site without the right to delete withdraws.
     pub fn fit(
         &self,
         records: &impl RecordLookup,

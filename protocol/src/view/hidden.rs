@@ -1,11 +1,11 @@
-//! Repairs the view after a machine went back to a snapshot, or ran twice.
+//! Repair of the view after a machine reverted to a snapshot or ran twice.
 //!
-//! Such a machine uses its places a second time, and a later place covers earlier ones even if its author had forgotten
-//! them. When the author receives its forgotten records, it signs each hidden version again in an incarnation of its
-//! own. The copy is an ordinary record, so sites of every version show the conflict.
+//! Such a machine reuses its positions, and a later position covers earlier ones even if its author had forgotten them.
+//! When the author receives its forgotten records, it signs each hidden version again in an incarnation of its own. The
+//! copy is an ordinary record, so sites of every version show the conflict.
 //!
-//! A reused place can also close a circle, on which overwritten versions are heads again. The author then signs the
-//! circle's last version again in the same way, and the copy covers the whole circle.
+//! A reused position can also close a cycle, on which overwritten versions are heads again. The author then signs the
+//! cycle's last version again in the same way, and the copy covers the whole cycle.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +15,8 @@ use crate::identity::{NodeKey, NodeSecret};
 use crate::record::{Incarnation, Position, RecordDraft, RecordId, RecordKind, RecordLookup, ScopeId, StoredRecord};
 
 impl<K: ViewStore> View<K> {
-    /// The records that the holder of `secret` has to add after it has taken in `fresh`. They follow from the hidden
-    /// versions alone, so two machines under one key write the same ones.
+    /// Returns the records that the holder of `secret` must add after ingesting `fresh`. They depend only on the hidden
+    /// versions, so two machines with one key write the same ones.
     #[must_use]
     pub fn restate_hidden(
         &self,
@@ -38,7 +38,7 @@ impl<K: ViewStore> View<K> {
         hidden.filter_map(|held| restate(&held, secret)).collect()
     }
 
-    /// An author's valid versions that are covered or on a circle, although no version names them. None while a
+    /// Returns an author's valid versions that are covered or on a cycle, although no version names them. Empty while a
     /// predecessor is missing, because it may name them.
     fn hidden(&self, records: &impl RecordLookup, topic: &Topic, author: NodeKey) -> Vec<StoredRecord> {
         let mut held = versions(records, topic);

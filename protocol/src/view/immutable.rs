@@ -1,7 +1,7 @@
-//! Immutable tags: which they are, and which writes they refuse.
+//! Immutable tags and the writes they reject.
 //!
-//! A site refuses before it signs. Records of other sites are never void for it, because their clients have seen 201:
-//! two sites that create a tag while they are apart get an ordinary conflict.
+//! A site rejects a write before it signs. Records of other sites are never voided for this, because their clients have
+//! seen 201. Two sites that create a tag while partitioned get an ordinary conflict.
 
 use super::effective::value_of;
 use super::{Topic, View, ViewStore};
@@ -22,7 +22,7 @@ pub struct ImmutableRefusal {
     pub repository: RepositoryName,
     /// The tag.
     pub tag: Tag,
-    /// What it names.
+    /// The tag's current target.
     pub digest: Digest,
     /// The name of the rule.
     pub rule: String,
@@ -54,7 +54,7 @@ impl ImmutableTags {
         found.filter(|_| attachment_subject(tag).is_none()).map(|(name, _)| name.as_str())
     }
 
-    /// Checks that a tag which names `old` may come to name `new`; `None` is a delete.
+    /// Checks that a tag may move from `old` to `new`. `None` is a delete.
     pub fn check(
         &self,
         (repository, tag): (&RepositoryName, &Tag),

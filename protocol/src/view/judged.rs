@@ -1,4 +1,4 @@
-//! One version, judged: whether it counts, and by what it competes.
+//! Evaluation of one version: its validity and its rank.
 
 use super::withdrawal::is_withdrawal;
 use super::{ProjectFacts, Rank, Topic, VersionState};
@@ -9,34 +9,34 @@ use crate::record::{
 use crate::trust::{Judge, VoidReason};
 use crate::{Digest, RepositoryName, Tag};
 
-/// A value of at most so many bytes is never trimmed.
+/// The largest value, in bytes, that is never trimmed.
 pub const TRIMMABLE: u32 = 1024;
 
-/// What is at hand of a version's value.
+/// The availability of a version's value.
 #[expect(clippy::large_enum_variant, reason = "nearly every reading is a value")]
 pub(super) enum Reading {
-    /// It has none: it deletes.
+    /// It has no value, so it is a delete.
     Absent,
-    /// Here it is.
+    /// The decoded value.
     Value(Value),
-    /// It is well formed and not here.
+    /// It is well formed but was trimmed.
     Trimmed,
-    /// It is no value of its kind, or is not here and must be.
+    /// It is invalid for its kind, or is missing although required.
     Bad,
 }
 
-/// A version, judged, with what it says.
+/// An evaluated version with its value.
 pub(super) struct Judged {
     pub(super) standing: VersionState,
     pub(super) reading: Reading,
 }
 
-/// By what versions of one scope are judged.
+/// The context in which the versions of one scope are evaluated.
 pub(super) struct Circumstances<'a, R, J> {
     pub(super) mesh: &'a MeshId,
     pub(super) records: &'a R,
     pub(super) judge: &'a J,
-    /// Of the scope; for judging a project record only the name in it matters.
+    /// The facts of the scope. Only the name matters for evaluating a project record.
     pub(super) facts: &'a ProjectFacts,
 }
 
@@ -77,10 +77,10 @@ impl Topic {
 }
 
 impl Reading {
-    /// Reads a version's value. `memory`: how it was judged before, perhaps when its value was here.
+    /// Decodes a version's value. `memory` is its previous evaluation, perhaps from when the value was present.
     pub(super) fn of(kind: RecordKind, held: &StoredRecord, memory: Option<&VersionState>) -> Self {
         let Some(named) = held.record.value() else {
-            // Their deletes are values: a tag's must name its mode, a project's what its author saw.
+            // Their deletes are values: a tag's must name its mode, and a project's the records its author saw.
             let needs_value = matches!(kind, RecordKind::TAG | RecordKind::PROJECT);
             return if needs_value { Self::Bad } else { Self::Absent };
         };
@@ -92,7 +92,7 @@ impl Reading {
         }
     }
 
-    /// The project it speaks of.
+    /// The project value, if it is one.
     pub(super) const fn project(&self) -> Option<&ProjectValue> {
         if let Self::Value(Value::Project(project)) = self { Some(project) } else { None }
     }
@@ -133,13 +133,13 @@ fn removes_content(kind: RecordKind, held: &StoredRecord, reading: &Reading) -> 
         && held.value.as_deref().is_none_or(as_written)
 }
 
-/// Whether a project record shows the name its scope binds. It depends on nobody's rights.
+/// Whether a project record has the name that its scope binds. This does not depend on any rights.
 pub(super) fn opens_binding(mesh: &MeshId, scope: &ScopeId, project: &ProjectValue) -> bool {
     ScopeId::project(mesh, &project.name, &project.nonce) == *scope
 }
 
 impl<R: RecordLookup, J: Judge> Circumstances<'_, R, J> {
-    /// Judges a version. Whether it is a head, and whether a withdrawal reaches too far, is not known yet.
+    /// Evaluates a version. It is not yet known whether it is a head, or whether a withdrawal reaches too far.
     pub(super) fn judge(&self, topic: &Topic, held: &StoredRecord, memory: Option<&VersionState>) -> Judged {
         let record = &held.record;
         let reading = Reading::of(topic.kind, held, memory);
@@ -152,7 +152,7 @@ impl<R: RecordLookup, J: Judge> Circumstances<'_, R, J> {
     fn void(&self, topic: &Topic, held: &StoredRecord, reading: &Reading) -> Result<(), VoidReason> {
         let record = &held.record;
         let body = record.body().ok_or(VoidReason::Format)?;
-        // First, so that a void for its value says nothing but that: it is the memory of a value that may go.
+        // Check this first, so that the void reason records the value's validity, which must outlast a trimmed value.
         if matches!(reading, Reading::Bad) {
             return Err(VoidReason::Value);
         }
@@ -174,7 +174,7 @@ impl<R: RecordLookup, J: Judge> Circumstances<'_, R, J> {
         }
     }
 
-    /// Whether a predecessor is here and is no version of this topic. One of an unknown format may be one.
+    /// Whether a predecessor is stored and is not a version of this topic. One of an unknown format may be a version.
     fn is_elsewhere(&self, topic: &Topic, prev: &RecordId) -> bool {
         let Some(held) = self.records.get(prev) else { return false };
         let other_body = |kind: RecordKind, key: &RecordKey| kind != topic.kind || *key != topic.key;

@@ -1,8 +1,8 @@
-//! The kept view as rows: what a store must hold so that the next record costs a handful of lookups.
+//! The stored view, as rows that let the next record be applied with a few lookups.
 //!
-//! [`ViewStore`] is the store; the node's stands on its database, in the transaction that takes the records in.
-//! [`MemoryViewStore`] is the one for the simulation, for tests, and for computing a view from scratch. Every row is
-//! small and is keyed so that a range of it answers a question; no row grows with the versions of its topic.
+//! [`ViewStore`] is the store. The node implements it on its database, in the transaction that ingests the records.
+//! [`MemoryViewStore`] serves simulations, tests, and computing a view from scratch. Every row is small and keyed for
+//! range queries. No row grows with the number of versions of its topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,50 +14,50 @@ use crate::identity::NodeKey;
 use crate::record::{HybridTime, Incarnation, RecordId, RecordKey, RecordKind, ScopeId};
 use crate::trust::VoidReason;
 
-/// By what heads compete: the greater wins. Only tags have an epoch other than 0.
+/// The rank of a head: the greater wins. Only tags have an epoch other than 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Rank {
     /// The epoch of the tag mode it was written under.
     pub epoch: u32,
-    /// When, as its author says.
+    /// The time, as claimed by its author.
     pub time: HybridTime,
-    /// Which record.
+    /// The record id.
     pub id: RecordId,
 }
 
-/// What is known of one version.
+/// The evaluated state of one version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionState {
-    /// Why it does not count; `None`: it does.
+    /// The reason it is void. `None` if it is valid.
     pub void: Option<VoidReason>,
-    /// By what it competes.
+    /// Its rank among the heads.
     pub rank: Rank,
     /// Whether it is a delete, which never competes.
     pub deletes: bool,
     /// Whether it is a head.
     pub head: bool,
-    /// Whether it lies on a circle of versions that follow each other, which takes a lying or rolled-back author.
+    /// Whether it lies on a cycle of versions, which only a lying or rolled-back author can cause.
     pub circular: bool,
 }
 
-/// What holds of a topic.
+/// The evaluated state of a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicView {
     /// The version that is live.
     pub live: Option<RecordId>,
-    /// Heads that are no deletes.
+    /// The number of heads that are not deletes.
     pub heads: u64,
-    /// Heads that are deletes.
+    /// The number of heads that are deletes.
     pub deletes: u64,
-    /// Void versions.
+    /// The number of void versions.
     pub voids: u64,
-    /// The greatest valid version that is no delete, be it a head or covered: what an undelete brings back, and what
-    /// describes a manifest that only others keep alive. Its value is never trimmed.
+    /// The highest-ranked valid version that is not a delete, whether a head or covered. An undelete restores it, and
+    /// it describes a manifest that only others keep alive. Its value is never trimmed.
     pub said: Option<Rank>,
 }
 
 impl TopicView {
-    /// Whether someone should choose: two or more heads say something.
+    /// Whether the topic is in conflict: two or more heads are not deletes.
     #[must_use]
     pub const fn is_conflict(&self) -> bool {
         self.heads > 1
@@ -70,60 +70,60 @@ impl TopicView {
     }
 }
 
-/// One life of an author on a topic; its versions there cover each other in the order of their places.
+/// One incarnation of an author on a topic. Its versions there cover each other in the order of their positions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AuthorLine {
     /// The topic.
     pub topic: Topic,
     /// The author.
     pub author: NodeKey,
-    /// Which life.
+    /// The author's incarnation.
     pub incarnation: Incarnation,
 }
 
-/// A store of the kept view. What is not there was never put.
+/// A store for the view. A missing row was never written.
 pub trait ViewStore {
-    /// What holds of a topic.
+    /// Returns the state of a topic.
     fn topic(&self, topic: &Topic) -> Option<TopicView>;
 
-    /// Puts it.
+    /// Stores the state of a topic.
     fn put_topic(&mut self, topic: &Topic, view: TopicView);
 
     /// The topics of a kind in a scope whose key starts with these bytes, ascending.
     fn topics(&self, scope: &ScopeId, kind: RecordKind, prefix: &[u8]) -> Vec<(RecordKey, TopicView)>;
 
-    /// What is known of a version.
+    /// Returns the state of a version.
     fn version(&self, id: &RecordId) -> Option<VersionState>;
 
-    /// Puts it.
+    /// Stores the state of a version.
     fn put_version(&mut self, id: &RecordId, standing: VersionState);
 
-    /// Heads of a topic, the deletes or the others, the greatest first.
+    /// Returns a topic's heads, either the deletes or the others, highest rank first.
     fn heads(&self, topic: &Topic, deletes: bool, most: usize) -> Vec<Rank>;
 
     /// Adds or removes a head.
     fn put_head(&mut self, topic: &Topic, deletes: bool, rank: Rank, is_head: bool);
 
-    /// The greatest place of a line below this one.
+    /// Returns the highest position of a line below `seq`.
     fn place_below(&self, line: &AuthorLine, seq: u64) -> Option<u64>;
 
-    /// Whether a line has a place above this one.
+    /// Whether a line has a position above `seq`.
     fn is_followed(&self, line: &AuthorLine, seq: u64) -> bool;
 
-    /// Adds a place; there may be several versions at one.
+    /// Adds a position. Several versions may share one.
     fn put_place(&mut self, line: &AuthorLine, seq: u64);
 
-    /// What the project records of a scope say together.
+    /// Returns the combined facts of a scope's project records.
     fn project(&self, scope: &ScopeId) -> Option<ProjectFacts>;
 
-    /// Puts it; the scope is listed under the name in it from then on.
+    /// Stores a scope's project facts, and indexes the scope under the name in them.
     fn put_project(&mut self, scope: &ScopeId, facts: ProjectFacts);
 
     /// The scopes bound to a name, ascending.
     fn named(&self, name: &ProjectName) -> Vec<ScopeId>;
 }
 
-/// A kept view in memory.
+/// An in-memory view store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemoryViewStore {
     topics: BTreeMap<Topic, TopicView>,

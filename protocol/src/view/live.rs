@@ -1,9 +1,9 @@
-//! The kept view and how it follows what arrives.
+//! Incremental updates of the stored view.
 //!
-//! The ordinary record is a new version that nothing follows yet. It costs the lookups of its predecessors, however
-//! many versions its topic has: nobody reaches it, so it covers whatever it reaches, and below a covered valid version
-//! there is no head to look for. Everything else recomputes whole topics: a record that comes after its followers, one
-//! judged anew, the tags of a project whose modes changed, a withdrawal, a tag of an earlier epoch.
+//! The common case is a new version that nothing follows yet. It costs only the lookups of its predecessors, however
+//! many versions its topic has: nothing reaches it, so it covers whatever it reaches, and there is no head below a
+//! covered valid version. All other cases recompute whole topics: a record that arrives after its followers, a
+//! re-evaluated record, the tags of a project whose modes changed, a withdrawal, or a tag of an earlier epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +41,7 @@ impl View<MemoryViewStore> {
 }
 
 impl<K: ViewStore> View<K> {
-    /// The view over what a store kept.
+    /// Opens the view over a store.
     #[must_use]
     pub const fn new(mesh: MeshId, kept: K) -> Self {
         Self { mesh, kept }
@@ -53,14 +53,14 @@ impl<K: ViewStore> View<K> {
         &self.kept
     }
 
-    /// Takes in a record that is in the set now, or whose value has come. Again is no harm.
+    /// Applies a record that was added to the set, or whose value has arrived. Idempotent.
     pub fn insert(&mut self, records: &impl RecordLookup, judge: &impl Judge, id: &RecordId) -> ViewChanges {
         self.insert_all(records, judge, std::slice::from_ref(id))
     }
 
-    /// Takes in many at once: a topic that must be recomputed is so once. Worth it wherever records come newest first.
+    /// Applies many records, recomputing each topic at most once. Prefer it when records arrive newest first.
     pub fn insert_all(&mut self, records: &impl RecordLookup, judge: &impl Judge, ids: &[RecordId]) -> ViewChanges {
-        // By time, so that most come behind what they follow.
+        // Order by time, so that most records come after their predecessors.
         let mut fresh: BTreeMap<(HybridTime, RecordId), (Topic, StoredRecord)> = BTreeMap::new();
         let mut dirty = BTreeSet::new();
         for id in ids {
@@ -83,9 +83,9 @@ impl<K: ViewStore> View<K> {
         self.settle(records, judge, fresh.into_values().collect(), dirty)
     }
 
-    /// The topics of a record's followers that its arrival may change: it is reached now, or shows a follower to name a
-    /// record of another topic. A topic computed before this record was taken in may know it already (`is_known`); the
-    /// followers elsewhere don't.
+    /// Returns the topics of a record's followers that its arrival may change: it is now reachable, or it reveals that
+    /// a follower names a record of another topic. A topic computed before this record was applied may already know it
+    /// (`is_known`), but followers in other topics do not.
     fn untold(
         &self,
         records: &impl RecordLookup,
@@ -104,7 +104,7 @@ impl<K: ViewStore> View<K> {
         topics.filter(|(follower, of)| !is_told(follower, of)).map(|(_, of)| of).collect()
     }
 
-    /// Judges anew what the judge may see differently.
+    /// Re-evaluates the records whose validity may have changed.
     pub fn rejudge(&mut self, records: &impl RecordLookup, judge: &impl Judge, stale: &StaleJudgements) -> ViewChanges {
         let granted = stale.grants.iter().filter_map(|id| granted(records, id));
         let authors: BTreeSet<NodeKey> = stale.authors.iter().copied().chain(granted).collect();
@@ -119,7 +119,7 @@ impl<K: ViewStore> View<K> {
         self.settle(records, judge, Vec::new(), dirty)
     }
 
-    /// Takes in fresh records and recomputes dirty topics: the projects' first, for the others are judged by them.
+    /// Applies fresh records and recomputes dirty topics. Project topics go first, because the others depend on them.
     fn settle(
         &mut self,
         records: &impl RecordLookup,
@@ -169,7 +169,7 @@ impl<K: ViewStore> View<K> {
         changed: &mut ViewChanges,
     ) {
         for (topic, held) in fresh {
-            // One of a dirty topic is in the set, so it is computed with it.
+            // A record of a dirty topic is in the set, so the recomputation includes it.
             if dirty.contains(topic) {
                 continue;
             }
@@ -181,7 +181,7 @@ impl<K: ViewStore> View<K> {
         }
     }
 
-    /// Takes in a version that nothing follows; `None`, and nothing done, when the topic has to be recomputed.
+    /// Applies a version that nothing follows. Returns `None` and does nothing if the topic must be recomputed.
     fn append(
         &mut self,
         records: &impl RecordLookup,
@@ -231,7 +231,7 @@ impl<K: ViewStore> View<K> {
         Some(())
     }
 
-    /// Judges a version by the facts of its scope, and gives them back when it is one of the project's own.
+    /// Evaluates a version by the facts of its scope. Also returns the facts if it is a project record.
     fn judge(
         &self,
         records: &impl RecordLookup,
@@ -266,14 +266,14 @@ impl<K: ViewStore> View<K> {
                 continue;
             }
             let standing = self.kept.version(&held.record.id())?;
-            // A guarded head can lie below a version of an earlier epoch, or on a circle that is covered otherwise.
+            // A guarded head can lie below a version of an earlier epoch, or on a cycle that is otherwise covered.
             if epoch.min(standing.rank.epoch) < guard || (standing.circular && guard > 0) {
                 return None;
             }
             if standing.head {
                 heads.push(standing);
             }
-            // A valid version covers for itself what is below it: all but the others of its circle.
+            // A valid version already covers everything below it, except the others of its cycle.
             if standing.void.is_some() || (standing.head && standing.circular) {
                 open.extend(self.followed(records, topic, &held.record));
             }
@@ -287,7 +287,7 @@ impl<K: ViewStore> View<K> {
         greatest.map(|rank| rank.epoch).max().unwrap_or(0)
     }
 
-    /// The versions of its topic that a version follows, as far as they are here.
+    /// Returns the stored versions of its topic that a version follows.
     fn followed(&self, records: &impl RecordLookup, topic: &Topic, record: &Record) -> Vec<StoredRecord> {
         let Some(body) = record.body() else { return Vec::new() };
         let mut position = body.position;
@@ -301,7 +301,7 @@ impl<K: ViewStore> View<K> {
         held.filter(|held| Topic::of(&held.record).as_ref() == Some(topic)).collect()
     }
 
-    /// Whether a version that is in the view would be judged otherwise now.
+    /// Whether a version in the view would now evaluate differently.
     fn would_differ(
         &self,
         records: &impl RecordLookup,
@@ -341,7 +341,7 @@ impl<K: ViewStore> View<K> {
         }
     }
 
-    /// Puts a version's standing and its row among the heads.
+    /// Stores a version's state and updates its row among the heads.
     fn put_standing(&mut self, topic: &Topic, before: Option<VersionState>, now: VersionState) {
         if let Some(before) = before.filter(|before| before.head) {
             self.kept.put_head(topic, before.deletes, before.rank, false);
@@ -352,13 +352,13 @@ impl<K: ViewStore> View<K> {
         self.kept.put_version(&now.rank.id, now);
     }
 
-    /// What holds of a topic.
+    /// Returns the state of a topic.
     #[must_use]
     pub fn topic(&self, topic: &Topic) -> TopicView {
         self.kept.topic(topic).unwrap_or_default()
     }
 
-    /// All versions of a topic with their standing.
+    /// Returns the states of all versions of a topic.
     #[must_use]
     pub fn versions(&self, records: &impl RecordLookup, topic: &Topic) -> Vec<VersionState> {
         let ids = records.versions(&topic.scope, topic.kind, &topic.key);
@@ -390,7 +390,7 @@ fn topics(records: &impl RecordLookup, scope: ScopeId, kind: RecordKind) -> impl
     records.keys(&scope, kind).into_iter().map(move |key| Topic { scope, kind, key })
 }
 
-/// To whom a grant was given: who alone writes under it.
+/// Returns the holder of a grant, the only node that writes under it.
 fn granted(records: &impl RecordLookup, id: &RecordId) -> Option<NodeKey> {
     let held = records.get(id)?;
     let topic = Topic::of(&held.record)?;

@@ -1,26 +1,26 @@
-//! What holds at a site: the live view, a pure function of all records it has and of who may write what.
+//! The live view of a site: a pure function of all its records and of the authors' permissions.
 //!
-//! - A **topic** is what records contradict each other about: scope, kind and key. Its records are its **versions**.
-//! - A version is *valid*, or *void* for a reason ([`crate::trust::VoidReason`]); void ones are listed and count for
-//!   nothing, except that a path may run through them.
-//! - A version **covers** what it names in `prev` and what its author wrote before it on that topic in the same
-//!   incarnation, and what those cover. **Heads** are the valid versions that no valid version covers one-sidedly.
-//! - A *guarded* tag is covered only from its own epoch or a later one. A *withdrawal* is a delete that is void if it would
-//!   remove another author's version. [`View::fit`] chooses these forms for a writer.
-//! - **Live** is the greatest head by [`Rank`] that is no delete; deletes never compete. Two heads that are no deletes
-//!   are a **conflict**: shown, and all kept, until someone resolves it ([`View::resolve`]). What is *in force*
-//!   meanwhile is for some kinds the stricter of them ([`effective()`]).
+//! - A **topic** is the unit on which records conflict: scope, kind and key. Its records are its **versions**.
+//! - A version is *valid*, or *void* for a reason ([`crate::trust::VoidReason`]). Void versions are listed and have no
+//!   effect, except that a path may run through them.
+//! - A version **covers** the versions it names in `prev`, its author's earlier versions on that topic in the same
+//!   incarnation, and all that those cover. **Heads** are the valid versions that no valid version covers one-sidedly.
+//! - A *guarded* tag is covered only from its own epoch or a later one. A *withdrawal* is a delete that is void if it
+//!   would remove another author's version. [`View::fit`] chooses these forms for a writer.
+//! - The **live** version is the greatest head by [`Rank`] that is not a delete. Deletes never compete. Two heads that
+//!   are not deletes are a **conflict**, which is shown and fully kept until someone resolves it ([`View::resolve`]).
+//!   For some kinds, the stricter head is *in force* meanwhile ([`effective()`]).
 //!
-//! [`View`] keeps that up to date over a store, [`ViewStore`], which owns all state; nothing else here has any.
-//! Whatever the order of arrival, the kept view is the one computed from scratch ([`View::from_scratch`]).
+//! [`View`] maintains this over a [`ViewStore`], which owns all state. Whatever the order of arrival, the stored view
+//! equals the one computed from scratch ([`View::from_scratch`]).
 //!
-//! **Trimming.** A site may drop the value of a version only where [`View::may_trim`] says so: a covered version of
-//! more than [`TRIMMABLE`] bytes that reads well, is not what describes a deleted manifest, and is of a kind of which
-//! only the heads' values matter: never trust, project, tag, member, robot, user, denial or rules. So a value that is
-//! absent and could have been trimmed counts as well formed, here and at a site that never had it; any other absent
-//! value makes its version void until it comes. A value once seen to be unreadable is remembered as such.
+//! **Trimming.** A site may drop the value of a version only if [`View::may_trim`] allows it. The version must be
+//! covered, larger than [`TRIMMABLE`] bytes and well formed, must not describe a deleted manifest, and must be of a
+//! kind for which only the heads' values matter: never trust, project, tag, member, robot, user, denial or rules. So a
+//! missing value that could have been trimmed counts as well formed, also at a site that never had it. Any other
+//! missing value voids its version until it arrives. A value once found unreadable is remembered as such.
 //!
-//! Records of a format or kind this version does not know are no version of anything.
+//! Records of an unknown format or kind are not versions of any topic.
 
 mod alive;
 mod cover;
@@ -54,14 +54,14 @@ pub use kept::{AuthorLine, MemoryViewStore, Rank, TopicView, VersionState, ViewS
 pub use project::{Census, Named, ProjectFacts, ProjectView};
 pub use write::Undelete;
 
-/// What records contradict each other about.
+/// The unit on which records conflict.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Topic {
-    /// Where.
+    /// The scope of its records.
     pub scope: ScopeId,
-    /// What kind of thing.
+    /// The kind of its records.
     pub kind: RecordKind,
-    /// Which one.
+    /// The key of its records.
     pub key: RecordKey,
 }
 
@@ -72,27 +72,27 @@ pub struct View<K> {
     kept: K,
 }
 
-/// What an insert or a new judgement changed.
+/// The changes made by an insert or a re-evaluation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ViewChanges {
-    /// Topics with a row that is not what it was: live, heads, or a version's standing.
+    /// Topics whose live version, heads or version states changed.
     pub topics: BTreeSet<Topic>,
-    /// Scopes whose project facts are not what they were: name, tag modes, life.
+    /// Scopes whose project facts changed: name, tag modes or lifecycle state.
     pub projects: BTreeSet<ScopeId>,
 }
 
-/// What the judge may see differently than before.
+/// The records whose validity may have changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StaleJudgements {
-    /// All that these nodes wrote.
+    /// All records of these nodes.
     pub authors: BTreeSet<NodeKey>,
-    /// All that was written under these grants.
+    /// All records written under these grants.
     pub grants: BTreeSet<RecordId>,
-    /// All that stands in these scopes.
+    /// All records in these scopes.
     pub scopes: BTreeSet<ScopeId>,
 }
 
-/// The fingerprint of a project's live tags and manifests: what a deleter says it saw.
+/// Returns the fingerprint of a project's live tags and manifests, by which a deleter states what it saw.
 #[must_use]
 pub fn fingerprint(live: &[RecordId]) -> [u8; 32] {
     let mut ids = live.to_vec();

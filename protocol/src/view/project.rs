@@ -1,5 +1,5 @@
-//! What a scope's project records say together: its name, its tag modes, whether it is open; and which scope a name
-//! means. The facts are a row of the kept view.
+//! The combined facts of a scope's project records (name, tag modes, open or closed), and the resolution of names to
+//! scopes. The facts are a row of the stored view.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,20 +11,20 @@ use crate::record::value::{ProjectLife, ProjectValue, TagMode, Value};
 use crate::record::{HybridTime, MeshId, RecordId, RecordKind, RecordLookup, ScopeId};
 use crate::{ProjectName, Timestamp};
 
-/// What all valid project records of a scope say together, heads or not.
+/// The combined facts of all valid project records of a scope, heads or not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProjectFacts {
-    /// The name its scope binds, once any record shows it, valid or not.
+    /// The name its scope binds, once any record proves it, valid or not.
     pub name: Option<ProjectName>,
-    /// Its first record that left it open, and when the project was made by its word.
+    /// The first record that left it open, and the creation time which that record states.
     pub first: Option<(HybridTime, RecordId, Timestamp)>,
-    /// Whether any valid record speaks of it.
+    /// Whether it has any valid record.
     exists: bool,
     /// The tag modes it ever had, by epoch; several in one epoch when two sites changed it at once.
     modes: BTreeMap<u32, BTreeSet<TagMode>>,
     /// Records that closed it.
     closings: BTreeSet<RecordId>,
-    /// Records said to be undone.
+    /// The closing records that were undone.
     reopened: BTreeSet<RecordId>,
 }
 
@@ -45,7 +45,7 @@ impl ProjectFacts {
         self.closings.difference(&self.reopened).copied()
     }
 
-    /// Whether a valid record speaks of it and none closes it.
+    /// Whether it has a valid record and is not closed.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.exists && self.closings().next().is_none()
@@ -57,24 +57,24 @@ impl ProjectFacts {
         self.closings().next().is_some()
     }
 
-    /// Facts that say nothing but a name.
+    /// Creates facts with only a name.
     pub(super) fn of_name(name: Option<ProjectName>) -> Self {
         Self { name, ..Self::default() }
     }
 
-    /// Whether tags are judged alike by both.
+    /// Whether both evaluate tags identically.
     pub(super) fn judges_tags_like(&self, other: &Self) -> bool {
         self.exists == other.exists && self.modes == other.modes
     }
 
-    /// Takes the name from a record that shows it.
+    /// Takes the name from a record that proves it.
     pub(super) fn learn_name(&mut self, mesh: &MeshId, scope: &ScopeId, project: &ProjectValue) {
         if self.name.is_none() && opens_binding(mesh, scope, project) {
             self.name = Some(project.name.clone());
         }
     }
 
-    /// Takes in one more version.
+    /// Adds a version to the facts.
     pub(super) fn learn(&mut self, version: &Judged) {
         let Some(project) = version.reading.project().filter(|_| version.standing.void.is_none()) else { return };
         self.exists = true;
@@ -102,33 +102,33 @@ pub struct ProjectView {
     pub name: ProjectName,
     /// Records that closed it and that nobody undid; none: it is open.
     pub closings: Vec<RecordId>,
-    /// It is closed, and no one who closed it saw what is live here: someone should look before bytes go.
+    /// Whether it is closed although no closer saw what is live here. Someone should review it before data is deleted.
     pub unseen: bool,
     /// Epochs of the tag mode that two sites changed at once.
     pub contested: Vec<u32>,
 }
 
-/// What a name stands for.
+/// The projects that have a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Named {
-    /// The open projects of that name, the one it means first. More than one: a conflict, to be shown.
+    /// The open projects of that name, starting with the one it resolves to. More than one is a conflict, to be shown.
     pub open: Vec<ScopeId>,
     /// The closed ones.
     pub closed: Vec<ScopeId>,
 }
 
 impl Named {
-    /// The project the name means.
+    /// The project that the name resolves to.
     #[must_use]
     pub fn meant(&self) -> Option<ScopeId> {
         self.open.first().copied()
     }
 }
 
-/// The live tags and manifests of a scope, counted: what who closes the project says it saw.
+/// A count of the live tags and manifests of a scope. A closing record states it as what its author saw.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Census {
-    /// How many.
+    /// The number of live tags and manifests.
     pub seen: u64,
     /// Their fingerprint.
     pub fingerprint: [u8; 32],
@@ -149,7 +149,7 @@ impl<K: ViewStore> View<K> {
         Census { seen: live.len() as u64, fingerprint: fingerprint(&live) }
     }
 
-    /// The project of a scope; `None` when no valid record here speaks of one.
+    /// Returns the project of a scope, or `None` if it has no valid project record here.
     #[must_use]
     pub fn project(&self, records: &impl RecordLookup, scope: &ScopeId) -> Option<ProjectView> {
         let facts = self.facts(scope);
@@ -161,21 +161,22 @@ impl<K: ViewStore> View<K> {
         Some(ProjectView { scope: *scope, name, unseen, contested: facts.contested().collect(), closings })
     }
 
-    /// The scopes under a name of which everything is held on to: all but those that someone closed who saw what is live
-    /// in them. That includes one whose project counts for nothing, for what was pushed there was promised to stay.
+    /// Returns the scopes of a name whose content is retained: all except those closed by someone who saw their live
+    /// content. That includes a scope whose project is void, because pushes to it were acknowledged.
     #[must_use]
     pub fn held_under(&self, records: &impl RecordLookup, name: &ProjectName) -> Vec<ScopeId> {
         self.kept().named(name).into_iter().filter(|scope| !self.is_let_go(records, scope)).collect()
     }
 
-    /// Whether a scope is closed by someone who saw what is live in it. Of a closed one it counts all that is live.
+    /// Whether a scope was closed by someone who saw its live content. For a closed scope, this counts all live
+    /// content.
     #[must_use]
     pub fn is_let_go(&self, records: &impl RecordLookup, scope: &ScopeId) -> bool {
         let project = self.project(records, scope);
         project.is_some_and(|project| !project.closings.is_empty() && !project.unseen)
     }
 
-    /// Who may write tags in a scope, and the epoch to write them under; `None` when its project is not open.
+    /// Returns a scope's tag mode and the epoch to write tags under. `None` if its project is not open.
     #[must_use]
     pub fn tag_mode(&self, records: &impl RecordLookup, scope: &ScopeId) -> Option<(TagMode, u32)> {
         let Value::Project(project) = self.in_force(records, &Topic::project(*scope))? else { return None };
@@ -183,7 +184,7 @@ impl<K: ViewStore> View<K> {
         Some((settings.mode, settings.epoch))
     }
 
-    /// What a record that closes a project says, by who saw what is here; `None` when none is in force.
+    /// Returns the value that closes a project, with a census of the local content. `None` if no project is in force.
     #[must_use]
     pub fn closing(&self, records: &impl RecordLookup, scope: &ScopeId) -> Option<ProjectValue> {
         let Value::Project(project) = self.in_force(records, &Topic::project(*scope))? else { return None };
@@ -191,7 +192,7 @@ impl<K: ViewStore> View<K> {
         Some(ProjectValue { life: ProjectLife::Closed { seen, fingerprint }, ..project })
     }
 
-    /// What a name stands for. It means the open project that was made first.
+    /// Returns the projects of a name. The name resolves to the oldest open one.
     #[must_use]
     pub fn named(&self, name: &ProjectName) -> Named {
         let scopes = self.kept().named(name);
@@ -199,7 +200,7 @@ impl<K: ViewStore> View<K> {
         Named { open: self.open_among(&scopes), closed }
     }
 
-    /// The open projects among scopes of one name, the one it means first.
+    /// Returns the open projects among the scopes of one name, starting with the one it resolves to.
     #[must_use]
     pub fn open_among(&self, scopes: &[ScopeId]) -> Vec<ScopeId> {
         let made = |scope: &ScopeId| {
@@ -212,7 +213,7 @@ impl<K: ViewStore> View<K> {
     }
 }
 
-/// What the author of a closing record saw.
+/// Returns the census in a closing record.
 fn closed_at(records: &impl RecordLookup, id: &RecordId) -> Option<Census> {
     let held = records.get(id)?;
     let topic = Topic::of(&held.record)?;

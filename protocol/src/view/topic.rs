@@ -1,4 +1,4 @@
-//! A topic computed from all its versions: what the kept view must say of it.
+//! Computation of a topic from all its versions. The stored view must equal the result.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,15 @@ use super::{AuthorLine, ProjectFacts, Rank, Topic, TopicView, VersionState};
 use crate::record::{MeshId, Record, RecordId, RecordLookup, StoredRecord};
 use crate::trust::Judge;
 
-/// What all versions of a topic come to.
+/// The result of computing a topic.
 pub(super) struct Computed {
     pub(super) view: TopicView,
     pub(super) standings: Vec<(Record, VersionState)>,
-    /// For a project's topic: what its records say together.
+    /// The combined facts, for a project's topic.
     pub(super) facts: Option<ProjectFacts>,
 }
 
-/// Computes a topic. `facts` are those of its scope, `memory` how versions were judged before.
+/// Computes a topic. `facts` are those of its scope, and `memory` gives the previous state of each version.
 pub(super) fn compute<R: RecordLookup, J: Judge>(
     topic: &Topic,
     by: &Circumstances<'_, R, J>,
@@ -66,7 +66,7 @@ pub(super) fn versions(records: &impl RecordLookup, topic: &Topic) -> Vec<Stored
     records.versions(&topic.scope, topic.kind, &topic.key).iter().filter_map(|id| records.get(id)).collect()
 }
 
-/// Which versions each version names as its predecessors.
+/// Returns the edges from each version to the predecessors it names.
 pub(super) fn named_edges(held: &[StoredRecord]) -> Vec<Vec<usize>> {
     let places: BTreeMap<RecordId, usize> = held.iter().enumerate().map(|(at, held)| (held.record.id(), at)).collect();
     let named = |held: &StoredRecord| -> Vec<usize> {
@@ -76,8 +76,8 @@ pub(super) fn named_edges(held: &[StoredRecord]) -> Vec<Vec<usize>> {
     held.iter().map(named).collect()
 }
 
-/// Whom each version follows. Places beyond the versions' stand between groups, so that many versions by one author at
-/// one place don't make an edge for each pair.
+/// Returns the edges from each version to those it follows. Extra nodes after the versions connect groups, so that many
+/// versions by one author at one position do not need an edge for each pair.
 fn edges(topic: &Topic, held: &[StoredRecord]) -> Vec<Vec<usize>> {
     let mut edges = named_edges(held);
     let mut lines: BTreeMap<AuthorLine, BTreeMap<u64, Vec<usize>>> = BTreeMap::new();

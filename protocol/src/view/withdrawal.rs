@@ -13,7 +13,7 @@ use crate::record::StoredRecord;
 use crate::record::value::Value;
 use crate::trust::VoidReason;
 
-/// Which versions a withdrawal may remove.
+/// The versions that a withdrawal may remove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ownership {
     author: NodeKey,
@@ -22,7 +22,7 @@ pub(super) struct Ownership {
 }
 
 impl Ownership {
-    /// That of the author of a value; `None` unless the value is a withdrawal.
+    /// Returns the ownership of a value's author. `None` unless the value is a withdrawal.
     pub(super) fn of(author: NodeKey, value: &Value) -> Option<Self> {
         let home_in = if let Value::Tagged(tag) = value { tag.home.then_some(tag.epoch) } else { None };
         is_withdrawal(value).then_some(Self { author, home_in })
@@ -51,8 +51,8 @@ fn deletes(held: &[StoredRecord], judged: &[Judged]) -> BTreeMap<Option<Ownershi
     deletes
 }
 
-/// The valid versions that name content and that nobody deleted who may. Only named predecessors count here: an author
-/// can invent places, but not hashes.
+/// Returns the valid versions that name content and have no authorized delete. Only named predecessors count here: an
+/// author can invent positions, but not hashes.
 pub(super) fn undeleted(held: &[StoredRecord], judged: &[Judged]) -> Vec<usize> {
     let names_content = |at: &usize| judged[*at].standing.void.is_none() && !judged[*at].standing.deletes;
     let mut left: Vec<usize> = (0..held.len()).filter(names_content).collect();

@@ -1,13 +1,13 @@
-//! What a new record must name and keep so that it settles what the author saw.
+//! The predecessors and fields that a new record needs to supersede the versions its author saw.
 
 use super::{Rank, Topic, View, ViewStore};
 use crate::record::{MAX_PREV, RecordId, RecordKind, RecordLookup};
 use crate::trust::LevelRefusal;
 
-/// How to bring a topic back.
+/// The data needed to restore a deleted topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Undelete {
-    /// What the new record names as its predecessors.
+    /// The predecessors of the new record.
     pub prev: Vec<RecordId>,
     /// The version whose value it repeats.
     pub repeats: Option<RecordId>,
@@ -48,14 +48,14 @@ impl<K: ViewStore> View<K> {
             .map_err(|_| LevelRefusal::NewerValue(topic.kind))
     }
 
-    /// Whether a record with so many predecessors names all heads.
+    /// Whether `prev` is long enough to name all heads.
     #[must_use]
     pub fn is_settled_by(&self, topic: &Topic, prev: &[RecordId]) -> bool {
         let view = self.topic(topic);
         view.heads + view.deletes <= prev.len() as u64
     }
 
-    /// How to bring back what was deleted: nothing revives by itself.
+    /// Returns the data needed to restore a deleted topic. Nothing is restored automatically.
     #[must_use]
     pub fn undelete(&self, topic: &Topic) -> Undelete {
         let closings = || self.facts(&topic.scope).closings().collect();

@@ -1,6 +1,6 @@
-//! `sim`: runs seeds of scenarios, replays one, compares two runs of one.
+//! `sim`: runs seeds of scenarios, replays one, or compares two runs of one.
 //!
-//! Keeps nothing: a seed and a scenario are all there is to remember of a run. Ends with 1 when something failed.
+//! It stores nothing, since a seed and a scenario determine a run. Exits with 1 if anything failed.
 
 use std::error::Error;
 use std::io::{self, Write};
@@ -95,7 +95,7 @@ fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            // Nowhere is left to say it when this fails too.
+            // There is nowhere left to report a failure of this write.
             let _ = writeln!(io::stderr(), "sim: {}", chain(error.as_ref()));
             ExitCode::from(2)
         }

@@ -1,12 +1,12 @@
-//! The bytes of one file: what survives a crash, and what might.
+//! The content of one file: the durable bytes, and those that might survive a crash.
 //!
-//! Content is kept in 4 KiB blocks. `settled` is what the platter holds for certain; `unsynced` holds, for each block
-//! written since the last sync, every version it had, because the kernel may have written back any of them at any time.
-//! Lengths are kept the same way. A *cut* (a shrinking `set_len`) opens a new stage: a length of that stage can only
-//! survive with the cut applied to the blocks, and a block version of that stage only with such a length, since no file
-//! system brings back old bytes beyond a cut it remembers.
+//! Content is kept in 4 KiB blocks. `settled` is the durable content. `unsynced` holds every version of each block
+//! written since the last sync, because the kernel may have written back any of them at any time. Lengths are kept the
+//! same way. A *cut* (a shrinking `set_len`) opens a new stage. A length of that stage can only survive with the cut
+//! applied to the blocks, and a block version of that stage only with such a length, since no file system restores old
+//! bytes beyond a cut that it has recorded.
 //!
-//! Owned by the tree. A crash keeps the settled part and one choice of the rest.
+//! The tree owns the content. A crash keeps the settled part and one choice of the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use std::sync::Arc;
 pub(super) const BLOCK: u64 = 4096;
 const BLOCK_BYTES: usize = 4096;
 
-/// How many unsynced versions of one block are remembered as possible after a crash. Older ones are forgotten, which
-/// only makes the model less cruel; a cut is never forgotten, for that would make it wrong.
+/// The most unsynced versions of one block that are kept as crash outcomes. Dropping older ones only makes the model
+/// milder. A cut is never dropped, since that would make it wrong.
 const MAX_VERSIONS: usize = 8;
 
 const ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
@@ -94,7 +94,7 @@ impl Content {
         self.charged
     }
 
-    /// Whether a crash could take anything away.
+    /// Whether all content is durable.
     pub(super) fn is_settled(&self) -> bool {
         self.unsynced.is_empty() && self.lens.is_empty()
     }
@@ -184,7 +184,7 @@ impl Content {
         }
     }
 
-    /// The kernel gives up on what was dirty and forgets that it was (Rebello et al., ATC'20).
+    /// Fails a sync: the kernel drops the dirty pages and marks them clean (Rebello et al., ATC'20).
     pub(super) fn fail_sync(&mut self) {
         self.lens_abandoned = !self.lens.is_empty();
         for unsynced in self.unsynced.values_mut() {
@@ -263,7 +263,7 @@ impl Content {
         Self::settled(blocks, length.len)
     }
 
-    /// Feeds length and bytes, in an order of their own, to a hash; holes and zeros are the same.
+    /// Hashes the length and bytes in a canonical order. Holes hash like zeros.
     pub(super) fn hash(&self, hasher: &mut blake3::Hasher) {
         hasher.update(&self.len.to_le_bytes());
         for block in self.live_blocks(0).filter(|&block| block < self.len.div_ceil(BLOCK)) {
@@ -287,7 +287,7 @@ impl Content {
     fn push(&mut self, block: u64, version: Version) {
         let unsynced = Arc::make_mut(self.unsynced.entry(block).or_default());
         unsynced.abandoned = false;
-        // Room is made first: the new version is what reads see, also when all others are cuts.
+        // Evict first: reads see the new version, even if all others are cuts.
         if unsynced.versions.len() >= MAX_VERSIONS
             && let Some(oldest) = unsynced.versions.iter().position(|version| !version.cut)
         {

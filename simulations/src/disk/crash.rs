@@ -1,10 +1,10 @@
-//! What a power cut may leave behind.
+//! The disk states that a power cut may leave.
 //!
-//! Every legal state is a walk of decisions: which pending directory changes survived, then, for each file that still
-//! has a name, which length, then which version of each unsynced block. Whoever decides chooses the state: a seed draws
-//! one, an odometer goes through all of them. Option 0 is always the oldest (lost), the last one the newest (survived).
+//! Every legal state is a sequence of decisions: the pending directory changes that survived, then the length of each
+//! file that still has a name, then the version of each unsynced block. A seed draws one sequence, or an odometer
+//! enumerates them all. Option 0 is always the oldest (lost), and the last one the newest (survived).
 //!
-//! Nothing is owned here: states are built from a tree and leave it as it was.
+//! States are built from a tree without changing it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,14 +13,14 @@ use super::tree::{NodeId, Tree};
 use super::{CrashState, SimDisk};
 use crate::rng::Rng;
 
-/// What survives: enough to build the state.
+/// The surviving changes, from which a state is built.
 #[derive(Clone, Debug)]
 struct Plan {
     entries: BTreeSet<u64>,
     files: BTreeMap<NodeId, (Length, BTreeMap<u64, usize>)>,
 }
 
-/// Decides on `options` possibilities: an index under it.
+/// A function that picks an index below `options`.
 type Decide<'a> = &'a mut dyn FnMut(usize) -> usize;
 
 fn plan(tree: &Tree, decide: Decide<'_>) -> Plan {
@@ -62,7 +62,7 @@ fn build(tree: &Tree, plan: &Plan) -> Tree {
     survived.restarted(contents)
 }
 
-/// One state, drawn. Most bugs need nearly all or nearly nothing to survive, so the draw leans that way half the time.
+/// Draws one state. Most bugs need nearly all or nearly nothing to survive, so half of the draws are biased that way.
 pub(super) fn draw(tree: &Tree, rng: &mut Rng) -> Tree {
     let survival = [0.02, 0.5, 0.5, 0.98][rng.index(4)];
     let mut decide = |options: usize| {
@@ -76,7 +76,7 @@ pub(super) fn draw(tree: &Tree, rng: &mut Rng) -> Tree {
 pub struct CrashStates {
     snapshots: Vec<(usize, Tree)>,
     limit: usize,
-    /// States to come for the snapshot at hand, last first.
+    /// The remaining states of the current snapshot, in reverse order.
     ready: Vec<Plan>,
     at: usize,
     started: bool,
@@ -114,7 +114,7 @@ impl Iterator for CrashStates {
                 self.started = true;
                 self.ready = self.plans(&tree, after);
                 self.ready.reverse();
-                // A state counts once for each prefix: what was acknowledged differs between them, so the same bytes
+                // A state counts once for each prefix: the acknowledged writes differ between them, so the same bytes
                 // may be right after one and wrong after another.
                 self.seen.clear();
             }
@@ -156,7 +156,8 @@ fn every_plan(tree: &Tree, limit: usize) -> Option<Vec<Plan>> {
     }
 }
 
-/// When there are too many: nothing survives, everything survives, one thing lost, one thing kept, then at random.
+/// Samples plans when there are too many: nothing survives, everything survives, one thing lost, one thing kept, then
+/// random ones.
 fn some_plans(tree: &Tree, limit: usize, rng: &Rng) -> Vec<Plan> {
     let (oldest, newest) = (|_: usize| 0_usize, |options: usize| options - 1);
     let mut decisions = 0;

@@ -1,6 +1,6 @@
-//! What a disk was asked to do, and what it was told to get wrong.
+//! The operation log of a disk, and the faults injected into it.
 //!
-//! The disk owns both lists; a crash or a kill starts them afresh.
+//! The disk owns both lists. A crash or a kill resets them.
 
 use std::fmt;
 use std::io;
@@ -11,16 +11,16 @@ use std::sync::Arc;
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 
-/// A call that changes what is on the disk, or what of it survives.
+/// A call that changes the disk's content or its durability.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OpKind {
-    /// A file came into being.
+    /// A file was created.
     Create,
-    /// A directory came into being.
+    /// A directory was created.
     CreateDir,
     /// Bytes were written.
     Write,
-    /// A file was cut or extended.
+    /// A file was truncated or extended.
     SetLen,
     /// Blocks were reserved.
     Allocate,
@@ -28,16 +28,16 @@ pub enum OpKind {
     Sync,
     /// A directory was synced.
     SyncDir,
-    /// A file moved, with or without leave to replace.
+    /// A file was renamed, with or without replacing the target.
     Rename,
     /// A file was removed.
     Remove,
 }
 
-/// How an operation ended.
+/// The result of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It did what it says.
+    /// It succeeded.
     Done,
     /// It returned an error.
     Failed,
@@ -46,7 +46,7 @@ pub enum Outcome {
 /// One line of the operation log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Op {
-    /// What was asked for.
+    /// The kind of operation.
     pub kind: OpKind,
     /// The path, for an open file the one it was opened by.
     pub path: Arc<Path>,
@@ -54,7 +54,7 @@ pub struct Op {
     pub to: Option<PathBuf>,
     /// First byte and number of bytes, for a write; zero and the length for the others that have one.
     pub range: (u64, u64),
-    /// How it ended.
+    /// The result.
     pub outcome: Outcome,
 }
 
@@ -74,11 +74,10 @@ impl fmt::Display for Op {
     }
 }
 
-/// What goes wrong.
+/// The kind of an injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// `EIO`. A sync that fails leaves the pages clean: the next sync answers that all is well and persists nothing of
-    /// them.
+    /// `EIO`. A failed sync leaves the pages clean: the next sync reports success and persists none of them.
     Io,
     /// `ENOSPC`.
     NoSpace,
@@ -102,16 +101,16 @@ pub(super) fn no_space() -> io::Error {
 /// A fault that waits for its operation.
 #[derive(Clone, Copy, Debug)]
 pub struct Injection {
-    /// Which operations it counts; `None` counts all.
+    /// The kind of operation to count. `None` counts all.
     pub kind: Option<OpKind>,
-    /// Which of them fails: 1 is the next.
+    /// The number of the operation that fails. 1 is the next.
     pub nth: u64,
-    /// How it fails.
+    /// The fault to inject.
     pub fault: Fault,
 }
 
 impl Injection {
-    /// Counts an operation; the fault, if this is the one.
+    /// Counts an operation, and returns the fault if it is due.
     pub(super) fn strike(&mut self, kind: OpKind) -> Option<Fault> {
         if self.nth == 0 || self.kind.is_some_and(|wanted| wanted != kind) {
             return None;

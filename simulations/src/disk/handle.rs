@@ -1,7 +1,7 @@
 //! An open file of a simulated disk.
 //!
-//! A handle owns nothing but its place in the count of handles, and the advisory lock if it was taken by one; both go
-//! when it is dropped, and with the disk when that crashes.
+//! A handle owns only its share of the handle count, and the advisory lock if it took one. Both are released when it is
+//! dropped or the disk crashes.
 
 use std::fmt;
 use std::io;

@@ -57,7 +57,7 @@ use crate::rng::Rng;
 use handle::SimFile;
 use tree::{Node, NodeId, Place, Tree};
 
-/// Room on a disk unless told otherwise: enough that no test meets the end by accident.
+/// The default capacity, large enough that no test fills it by accident.
 const CAPACITY: u64 = 1 << 40;
 
 /// A simulated disk. Clones are handles to the same one.
@@ -69,13 +69,13 @@ pub struct SimDisk {
 /// A state a power cut may leave.
 #[derive(Clone, Debug)]
 pub struct CrashState {
-    /// How many operations of the log had begun: the cut came after that many.
+    /// The number of logged operations that had begun before the power cut.
     pub after: usize,
     /// The disk as the next process finds it.
     pub disk: SimDisk,
 }
 
-/// What the lock guards.
+/// The state behind the lock.
 struct Core {
     tree: Tree,
     locks: BTreeSet<NodeId>,
@@ -106,13 +106,13 @@ impl Default for SimDisk {
 }
 
 impl SimDisk {
-    /// An empty disk with plenty of room.
+    /// Creates an empty disk with plenty of space.
     #[must_use]
     pub fn new() -> Self {
         Self::with_capacity(CAPACITY)
     }
 
-    /// An empty disk with room for this many bytes, in whole blocks of 4 KiB.
+    /// Creates an empty disk of `capacity` bytes, in whole blocks of 4 KiB.
     #[must_use]
     pub fn with_capacity(capacity: u64) -> Self {
         Self::from_tree(Tree::new(capacity))
@@ -132,13 +132,13 @@ impl SimDisk {
         Self { core: Arc::new(Mutex::new(core)) }
     }
 
-    /// This disk behind the seam.
+    /// This disk as a `FileSystem`.
     #[must_use]
     pub fn file_system(&self) -> Arc<dyn FileSystem> {
         Arc::new(self.clone())
     }
 
-    // What happened.
+    // Inspection.
 
     /// The operations so far that change the disk or what of it survives. Calls that change nothing (reads, opening
     /// what is there, names that are missing) are not among them.
@@ -147,13 +147,13 @@ impl SimDisk {
         self.core().log.clone()
     }
 
-    /// How many operations there were: what `after` of a [`CrashState`] is compared with.
+    /// The number of operations so far, comparable with `after` of a [`CrashState`].
     #[must_use]
     pub fn op_count(&self) -> usize {
         self.core().log.len()
     }
 
-    /// Whether a power cut at this moment could take nothing away.
+    /// Whether a power cut now would lose nothing.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.core().tree.is_settled()
@@ -189,10 +189,10 @@ impl SimDisk {
             .collect()
     }
 
-    // What goes wrong.
+    // Fault injection.
 
-    /// Lets `n` operations of the log happen in all; the next one and every call after it fail, as if the process had
-    /// died in between. Take [`Self::crash`] or [`Self::kill`] to go on.
+    /// Allows `n` logged operations in total. The next one and every later call fail, as if the process had died.
+    /// Continue with [`Self::crash`] or [`Self::kill`].
     pub fn stop_after(&self, n: usize) {
         self.core().stop_after = Some(n);
     }
@@ -259,7 +259,7 @@ impl SimDisk {
         self.core().tree.edit_all(content::Content::drop_caches);
     }
 
-    // How it ends.
+    // Crashes.
 
     /// A disk as a power cut at this moment may leave it, as `rng` decides.
     #[must_use]
@@ -267,8 +267,8 @@ impl SimDisk {
         Self::from_tree(crash::draw(&self.core().tree, rng))
     }
 
-    /// A disk as the next process finds it after this one was killed: the page cache survives, so nothing is lost; but
-    /// nothing is synced by it either, and a later power cut may still take it.
+    /// Returns the disk as the next process finds it after a kill. The page cache survives, so nothing is lost, but
+    /// nothing is synced either, and a later power cut may still lose it.
     #[must_use]
     pub fn kill(&self) -> Self {
         Self::from_tree(self.core().tree.reopened())
@@ -282,10 +282,10 @@ impl SimDisk {
         core.snapshots.get_or_insert_with(|| vec![start]);
     }
 
-    /// The states a power cut may leave, after each operation since [`Self::record`] (without it: at this moment),
-    /// without repeats within one moment. A moment with fewer than `limit` legal states is gone through exhaustively; of
-    /// one with more, `limit` are built: nothing kept, everything kept, one thing lost, one thing kept, and random ones,
-    /// the same in every run.
+    /// Returns the states a power cut may leave after each operation since [`Self::record`] (or now, without
+    /// recording), with no repeats within one moment. A moment with fewer than `limit` legal states is enumerated
+    /// exhaustively. Otherwise `limit` states are built: nothing kept, everything kept, one thing lost, one thing kept,
+    /// and random ones that are the same in every run.
     #[must_use]
     pub fn crash_states(&self, limit: usize) -> CrashStates {
         let core = self.core();
@@ -331,7 +331,7 @@ impl Core {
         if self.stopped { Err(io::Error::other("the process is dead (simulated)")) } else { Ok(()) }
     }
 
-    /// Runs one operation: counts it, lets a fault strike, logs how it ended and keeps the tree when recording.
+    /// Runs one operation: counts it, injects a due fault, logs the result, and snapshots the tree if recording.
     fn perform<T>(
         &mut self,
         kind: OpKind,
@@ -344,7 +344,7 @@ impl Core {
         self.alive()?;
         let mut fault = None;
         for injection in &mut self.injections {
-            // Each counts every operation, also those that another one fails.
+            // Each injection counts every operation, even one that another injection fails.
             let struck = injection.strike(kind);
             fault = fault.or(struck);
         }

@@ -154,7 +154,7 @@ fn a_cold_file_would_block() {
     assert_eq!(file.read_cached_at(&mut buf, 0).unwrap(), 4);
 }
 
-// What a crash may take.
+// Data that a crash may lose.
 
 #[test]
 fn syncing_a_file_does_not_sync_its_name() {

@@ -1,12 +1,12 @@
-//! Names: directories, the files they lead to, and which entries survive a crash.
+//! The directory tree, and the entries that survive a crash.
 //!
-//! Each directory has its entries as everyone sees them (`live`) and as they survive for certain (`settled`); what lies
-//! between is a list of pending changes, oldest first. A change can only survive together with the earlier pending
-//! changes of the same name or the same file: that much order every file system keeps, whether by journal or by soft
-//! updates, and nothing more is promised. A rename within a directory is one change. A rename across directories is
-//! two, of which the removal needs the arrival: a crash may leave both names, never none.
+//! Each directory has its visible entries (`live`) and its durable ones (`settled`). The difference is a list of
+//! pending changes, oldest first. A change can only survive together with the earlier pending changes of the same name
+//! or the same file. Every file system keeps that much order, by journal or by soft updates, and nothing more is
+//! promised. A rename within a directory is one change. A rename across directories is two, and the removal depends on
+//! the addition: a crash may leave both names, but never neither.
 //!
-//! Owned by the disk, under its lock. A crash keeps the settled entries and a legal choice of the pending ones.
+//! The disk owns the tree, under its lock. A crash keeps the settled entries and a legal choice of the pending ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -23,7 +23,7 @@ pub(super) struct FileNode {
     pub(super) content: Content,
     live_links: u32,
     settled_links: u32,
-    /// Open handles: an unlinked file takes its room until the last is gone.
+    /// The number of open handles. An unlinked file uses space until the last is closed.
     handles: u32,
 }
 
@@ -50,14 +50,14 @@ enum Change {
     Move { from: String },
 }
 
-/// A change of a directory that a crash may take back.
+/// A directory change that a crash may undo.
 #[derive(Clone, Debug)]
 pub(super) struct Pending {
     pub(super) id: u64,
     dir: NodeId,
     name: String,
     node: NodeId,
-    /// What the name led to before.
+    /// The node that the name pointed to before.
     replaced: Option<NodeId>,
     change: Change,
     /// Pending changes without which this one can't survive.
@@ -87,7 +87,7 @@ pub(super) struct Tree {
     used_blocks: u64,
 }
 
-/// Where a path leads: its directory, its name there, and the node if there is one.
+/// A resolved path: its directory, its name there, and the node if it exists.
 pub(super) struct Place {
     pub(super) dir: NodeId,
     pub(super) name: String,
@@ -109,7 +109,7 @@ impl Tree {
 
     // Reading.
 
-    /// The names on the way; absolute and relative paths are the same.
+    /// Returns the components of a path. Absolute and relative paths are equivalent.
     pub(super) fn names(path: &Path) -> io::Result<Vec<&str>> {
         let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "not a plain UTF-8 path");
         let mut names = Vec::new();
@@ -195,7 +195,7 @@ impl Tree {
         all
     }
 
-    /// Whether a crash could take anything away.
+    /// Whether everything is durable.
     pub(super) fn is_settled(&self) -> bool {
         let whole = |node: &Arc<Node>| match &**node {
             Node::File(file) => file.content.is_settled(),
@@ -204,7 +204,7 @@ impl Tree {
         self.pending.is_empty() && self.nodes.values().all(whole)
     }
 
-    /// Names, lengths and bytes, as everyone sees them.
+    /// Hashes the visible names, lengths and bytes.
     pub(super) fn fingerprint(&self) -> blake3::Hash {
         let mut hasher = blake3::Hasher::new();
         for (path, node) in self.walk(|dir| &dir.live) {
@@ -242,7 +242,7 @@ impl Tree {
             self.change(to.dir, &to.name, node, Change::Move { from: from.name.clone() }, Vec::new())
         } else {
             self.change(to.dir, &to.name, node, Change::Link, Vec::new())?;
-            // A rename loses no file: the old name only goes once the way to the new one is there.
+            // A rename loses no file: the old name is removed only once the path to the new one is durable.
             let way = self.creations_on_the_way_to(to.dir)?;
             self.change(from.dir, &from.name, node, Change::Unlink, way)
         }
@@ -290,7 +290,7 @@ impl Tree {
         }
     }
 
-    /// Changes the content of a file and keeps the account of the volume.
+    /// Changes the content of a file and updates the volume's usage.
     pub(super) fn edit<T>(&mut self, node: NodeId, edit: impl FnOnce(&mut Content, u64) -> T) -> io::Result<T> {
         let room = self.room();
         let content = &mut self.file_mut(node)?.content;
@@ -486,7 +486,7 @@ impl Tree {
         }
     }
 
-    /// Gives back the room of a file that has lost its last name and its last handle.
+    /// Frees the space of a file that has lost its last name and its last handle.
     fn release(&mut self, node: NodeId) {
         let Ok(file) = self.file(node) else { return };
         if file.live_links == 0 && file.handles == 0 {

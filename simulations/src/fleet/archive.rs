@@ -1,7 +1,7 @@
-//! All records of a fleet, each once: sites hold numbers into it.
+//! A shared archive of all records of a fleet. Sites hold indexes into it.
 //!
-//! [`Archive`] owns the records as they were signed, [`Shelf`] what one site holds of them. Thousands of sites with
-//! thousands of records each fit in memory that way; what travels between them are still the records' bytes.
+//! [`Archive`] owns the signed records, and [`Shelf`] tracks those that one site holds. Thousands of sites with
+//! thousands of records each fit in memory that way. Sites still exchange the records' bytes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,20 +21,20 @@ use protocol::trust::{Revocation, RevocationVerdict, Target};
 pub struct Entry {
     record: Record,
     value: Option<Vec<u8>>,
-    /// What handing it on needs to know.
+    /// The metadata needed to forward it.
     pub notice: Notice,
-    /// Whom it revokes.
+    /// The node it revokes.
     pub revokes: Option<NodeKey>,
 }
 
 impl Entry {
-    /// When it was written, and which it is.
+    /// Its time and id.
     #[must_use]
     pub fn item(&self) -> Item {
         (self.record.time(), self.record.id())
     }
 
-    /// As it travels.
+    /// Its wire form.
     #[must_use]
     pub fn sheet(&self) -> EncodedRecord {
         EncodedRecord { record: self.record.as_bytes().to_vec(), value: self.value.clone() }
@@ -47,39 +47,39 @@ impl Entry {
     }
 }
 
-/// What is to be written.
+/// A request to write a record.
 #[derive(Clone, Copy, Debug)]
 pub struct Say {
-    /// Where.
+    /// The scope of the record.
     pub scope: ScopeId,
-    /// What of.
+    /// The kind of the record.
     pub kind: RecordKind,
     /// Bytes of its value, for kinds whose value nobody reads here.
     pub size: usize,
-    /// Whom it revokes, for a revocation.
+    /// The revoked node, for a revocation.
     pub revokes: Option<NodeKey>,
 }
 
-/// See the module.
+/// All records of a fleet, each stored once.
 #[derive(Debug, Default)]
 pub struct Archive {
-    /// Whether what is urgent is told apart.
+    /// Whether urgent records are distinguished.
     urgent: bool,
     entries: Vec<Entry>,
     by_short: BTreeMap<ShortRecordId, u32>,
 }
 
 impl Archive {
-    /// Without records.
+    /// Creates an empty archive.
     #[must_use]
     pub fn new(urgent: bool) -> Self {
         Self { urgent, ..Self::default() }
     }
 
-    /// Signs a record and keeps it; its number.
+    /// Signs and stores a record, and returns its number.
     ///
     /// # Panics
-    /// When it is larger than a record may be: a scenario's mistake.
+    /// If it exceeds the size limit of a record, which is a mistake in the scenario.
     pub fn write(&mut self, author: &NodeSecret, time: HybridTime, say: Say) -> u32 {
         let number = self.entries.len();
         let value = match say.revokes {
@@ -119,7 +119,7 @@ impl Archive {
         number
     }
 
-    /// One of them.
+    /// Returns a record by number.
     #[must_use]
     pub fn get(&self, number: u32) -> &Entry {
         &self.entries[number as usize]
@@ -137,13 +137,13 @@ impl Archive {
         self.number(&ShortRecordId::of(id))
     }
 
-    /// How many were written.
+    /// The number of records.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether none was.
+    /// Whether the archive is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -159,7 +159,7 @@ struct Rack {
     root: Option<Root>,
 }
 
-/// What one site holds.
+/// The records that one site holds.
 #[derive(Clone, Debug, Default)]
 pub struct Shelf {
     bits: Vec<u64>,
@@ -186,7 +186,7 @@ impl Items for Ordered<'_> {
 }
 
 impl Shelf {
-    /// Takes a record in; whether it was new.
+    /// Inserts a record. Returns whether it was new.
     pub fn insert(&mut self, number: u32, archive: &Archive) -> bool {
         let (word, bit) = (number as usize / 64, 1 << (number % 64));
         if self.bits.len() <= word {
@@ -213,13 +213,13 @@ impl Shelf {
         self.bits.get(number as usize / 64).is_some_and(|word| word >> (number % 64) & 1 == 1)
     }
 
-    /// How many records are here.
+    /// The number of records held.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.count
     }
 
-    /// Whether there is none.
+    /// Whether no record is held.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.count == 0
@@ -236,9 +236,9 @@ impl Rack {
 /// The records of a site, as its machine reads them. No site of a fleet declines records, so none are omitted.
 #[derive(Debug)]
 pub struct On<'a> {
-    /// Whose.
+    /// The site's records.
     pub shelf: &'a mut Shelf,
-    /// All there are.
+    /// All records of the fleet.
     pub archive: &'a Archive,
 }
 

@@ -1,4 +1,4 @@
-//! People's access keys, as records hold them.
+//! Record values for users' access keys.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue, RecordKey, ScopeId};
 
-/// What an access key can do at most. Each level includes those before it, and none exceeds the rights of the person.
+/// The access limit of a key. Each level includes the earlier ones, and none exceeds the user's rights.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum KeyAccess {
@@ -21,26 +21,26 @@ pub enum KeyAccess {
     Delete,
     /// Use the administration API.
     Api,
-    /// Create keys. Only a log-in at a provider gives such a key, in place of the password that the person lacks.
+    /// Create keys. Only a log-in at a provider issues such a key, in place of the password that the user lacks.
     Session,
 }
 
-/// A secret that stands in for a person's password. It never changes: it is created, and it is deleted.
+/// A secret that replaces a user's password. It is never edited, only created and deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessKey {
-    /// Its name among the keys of the person.
+    /// Its name among the user's keys.
     pub name: String,
-    /// When the person's account was created: its id may have been another's before.
+    /// The creation time of the user's account, since its id may have belonged to another account before.
     pub owner_created: Timestamp,
     /// The SHA-256 of the key.
     pub secret: [u8; 32],
-    /// What it can do.
+    /// The access limit.
     pub access: KeyAccess,
-    /// The projects to which it is limited; empty for all. Scopes tell no site the name of a project.
+    /// The projects it is limited to, or empty for all. Scope ids do not reveal project names.
     pub projects: BTreeSet<ScopeId>,
-    /// When it ends.
+    /// The expiry time.
     pub expires: Timestamp,
-    /// When it was created.
+    /// The creation time.
     pub created: Timestamp,
 }
 
@@ -61,7 +61,7 @@ impl KindValue for AccessKey {
     const DELETE_WINS: bool = true;
     const EDITED: bool = false;
 
-    /// Two versions exist only if a site gave out an id twice.
+    /// Two versions exist only if a site issued an id twice.
     fn stricter(earlier: Self, later: Self) -> Self {
         if earlier == later { later } else { later.strictest() }
     }
@@ -74,7 +74,7 @@ impl KindValue for AccessKey {
 /// Names an [`AccessKey`]: the key of its record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AccessKeyId {
-    /// The id of the person.
+    /// The id of the user.
     pub user: u32,
     /// The id of the access key.
     pub number: u32,
@@ -87,7 +87,7 @@ impl AccessKeyId {
         RecordKey::named(&format!("{}/{}", self.user, self.number))
     }
 
-    /// Reads the key of a record; `None` if it is not the one spelling of an id.
+    /// Parses a record key. Returns `None` unless it is the canonical form of an id.
     #[must_use]
     pub fn read(key: &RecordKey) -> Option<Self> {
         let (user, number) = std::str::from_utf8(key.as_bytes()).ok()?.split_once('/')?;

@@ -1,4 +1,4 @@
-//! Labels, and labels on manifests, as records hold them.
+//! Record values for labels and their assignment to manifests.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue, RecordKey};
 use crate::{Digest, RepositoryName, Timestamp};
 
-/// A label. Its id is its key, for its name may change.
+/// A label. Its id is its key, because its name may change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Label {
     /// Its id.
@@ -17,9 +17,9 @@ pub struct Label {
     pub description: String,
     /// `#RRGGBB`, or nothing.
     pub color: String,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was changed last.
+    /// The time of the last change.
     pub updated: Timestamp,
 }
 
@@ -43,10 +43,10 @@ impl KindValue for Label {
     }
 }
 
-/// That a manifest has a label; which ones is its key. Without the label there is no value.
+/// The assignment of a label to a manifest. The key names both. A removal has no value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LabelAssignment {
-    /// When it was put on.
+    /// The time of the assignment.
     pub at: Timestamp,
 }
 
@@ -70,11 +70,10 @@ impl KindValue for LabelAssignment {
     }
 }
 
-/// What a [`LabelAssignment`] is about, as its key says. Each label has a key of its own: sites that put on different
-/// ones do not contradict each other.
+/// The key of a [`LabelAssignment`]. Each label has its own key, so sites that assign different labels do not conflict.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LabelAssignmentKey {
-    /// Where the manifest is.
+    /// The repository of the manifest.
     pub repository: RepositoryName,
     /// The manifest.
     pub digest: Digest,
@@ -89,14 +88,14 @@ impl LabelAssignmentKey {
         RecordKey::named(&format!("{}@{}\0{}", self.repository, self.digest, self.label))
     }
 
-    /// Reads a key; `None` when it is none of a label on a manifest.
+    /// Parses a record key. Returns `None` if it is not that of a label assignment.
     #[must_use]
     pub fn read(key: &RecordKey) -> Option<Self> {
         let (what, label) = std::str::from_utf8(key.as_bytes()).ok()?.split_once('\0')?;
         let (repository, digest) = what.split_once('@')?;
         let this =
             Self { repository: repository.parse().ok()?, digest: digest.parse().ok()?, label: label.parse().ok()? };
-        // Neither "07" nor a short name is a second key of the same.
+        // Reject non-canonical forms, such as "07" or a short name.
         (this.to_key() == *key).then_some(this)
     }
 }

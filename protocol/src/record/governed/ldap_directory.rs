@@ -1,4 +1,4 @@
-//! LDAP directories, as records hold them.
+//! Record values for LDAP directories.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
 
-/// How far below its base a search looks.
+/// The depth of a search below its base.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LdapScope {
@@ -31,7 +31,7 @@ pub struct LdapDirectory {
     pub name: String,
     /// Free text.
     pub description: String,
-    /// Whether its people are shut out.
+    /// Whether its users are locked out.
     pub disabled: bool,
     /// The URLs of servers with the same content.
     pub servers: BTreeSet<String>,
@@ -45,37 +45,37 @@ pub struct LdapDirectory {
     pub certificates: String,
     /// The account that searches; empty for anonymous searches.
     pub bind_dn: String,
-    /// Where people are.
+    /// The search base for users.
     pub base_dn: String,
-    /// How far below it.
+    /// The search depth for users.
     pub scope: LdapScope,
-    /// What a person must match to log in.
+    /// The filter that a user must match to log in.
     pub filter: String,
     /// The attribute with the log-in name.
     pub name_attribute: String,
     /// The attribute with the stable id.
     pub id_attribute: String,
-    /// Where groups are.
+    /// The search base for groups.
     pub group_base_dn: String,
-    /// How far below it.
+    /// The search depth for groups.
     pub group_scope: LdapScope,
-    /// What a group must match to count.
+    /// The filter that a group must match to count.
     pub group_filter: String,
     /// The attribute with a group's name.
     pub group_name_attribute: String,
-    /// The attribute of a person that lists their groups.
+    /// The user attribute that lists their groups.
     pub membership_attribute: String,
     /// Whether only direct memberships count.
     pub direct_groups_only: bool,
     /// The groups whose members administer the system.
     pub admin_groups: BTreeSet<String>,
-    /// Seconds between two readings of all known people; 0 for the default.
+    /// Seconds between refreshes of all known users, or 0 for the default.
     pub refresh: u64,
     /// Seconds that a request may take outside a log-in; 0 for the default.
     pub timeout: u64,
-    /// When it was created.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was last changed.
+    /// The time of the last change.
     pub updated: Timestamp,
 }
 

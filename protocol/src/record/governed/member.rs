@@ -1,4 +1,4 @@
-//! Memberships in projects, as records hold them.
+//! Record values for project memberships.
 
 use std::collections::BTreeSet;
 
@@ -8,25 +8,25 @@ use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue, RecordKey};
 
-/// Who is a member.
+/// A user or group that is a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Entity {
-    /// A person, by id.
+    /// A user, by id.
     User(u32),
     /// A group, by id.
     Group(u32),
 }
 
-/// A person's or group's role in a project, or in some of its repositories. A removal has no value.
+/// A user's or group's role in a project, or in some of its repositories. A removal has no value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// The id of this membership.
     pub id: u32,
-    /// Roles, by id: the member may do what **each** of them allows. One, unless versions contradict each other.
+    /// The role ids. The member may do only what **all** of them allow. There is one unless versions conflict.
     pub roles: BTreeSet<u32>,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was changed last.
+    /// The time of the last change.
     pub updated: Timestamp,
 }
 
@@ -51,10 +51,10 @@ impl KindValue for Member {
     }
 }
 
-/// What a membership is about, as its key says: the member, and the repositories it is limited to.
+/// The key of a membership: the member, and the repositories it is limited to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MemberKey {
-    /// Who.
+    /// The member.
     pub entity: Entity,
     /// A pattern over the repositories of the project; `None`: all of it, and the project itself.
     pub repositories: Option<String>,
@@ -72,7 +72,7 @@ impl MemberKey {
         RecordKey::named(&format!("{kind}{id}{pattern}"))
     }
 
-    /// Reads a key; `None` when it is none of a membership.
+    /// Parses a record key. Returns `None` if it is not that of a membership.
     #[must_use]
     pub fn read(key: &RecordKey) -> Option<Self> {
         let text = std::str::from_utf8(key.as_bytes()).ok()?;
@@ -87,7 +87,7 @@ impl MemberKey {
             _ => return None,
         };
         let this = Self { entity, repositories };
-        // "u01" is no second key of user 1.
+        // Reject non-canonical forms such as "u01".
         (this.to_key() == *key).then_some(this)
     }
 }

@@ -1,4 +1,4 @@
-//! `OpenID` Connect providers, as records hold them.
+//! Record values for `OpenID` Connect providers.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
 
-/// A provider at which people log in. Its id is its key. The client secret is in no record.
+/// A provider at which users log in. Its id is its key. The client secret is never stored in a record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OidcProvider {
     /// Its id.
@@ -17,7 +17,7 @@ pub struct OidcProvider {
     pub name: String,
     /// Free text.
     pub description: String,
-    /// Whether its people are shut out.
+    /// Whether its users are locked out.
     pub disabled: bool,
     /// The URL of the issuer.
     pub issuer: String,
@@ -43,11 +43,11 @@ pub struct OidcProvider {
     pub parameters: BTreeSet<String>,
     /// Whether a log-out also ends the session at the provider.
     pub logout: bool,
-    /// Seconds between two questions about one person; 0 for the default.
+    /// Seconds between refreshes of one user, or 0 for the default.
     pub refresh: u64,
-    /// When it was created.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was last changed.
+    /// The time of the last change.
     pub updated: Timestamp,
     /// Set if its redirect URI ends with its name. Otherwise it has Harbor's.
     pub own_redirect_uri: bool,

@@ -1,4 +1,4 @@
-//! People and groups that come from an identity source, as records hold them.
+//! Record values for users and groups from an external identity source.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
 
-/// An identity source, by the id of its record. Ids are never used again, so a new source inherits nobody.
+/// An identity source, by the id of its record. Ids are never reused, so a new source inherits no users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum SourceId {
     /// An LDAP directory.
@@ -39,11 +39,11 @@ pub struct OutsideGroup {
     pub key: OutsideGroupKey,
 }
 
-/// Why a source does not accept a person.
+/// The reason a source rejects a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SourceRefusal {
-    /// The source no longer has the person, or its filter excludes them.
+    /// The source no longer has the user, or its filter excludes them.
     Gone,
     /// The account is disabled there.
     Disabled,
@@ -51,37 +51,38 @@ pub enum SourceRefusal {
     Locked,
     /// The account has expired there.
     Expired,
-    /// The source ended the person's session.
+    /// The source ended the user's session.
     SessionEnded,
 }
 
-/// What ties an account to a person at a source, and what the source last said about them.
+/// The link between an account and a user at a source, with the state that the source last reported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutsideAccount {
     /// The source.
     pub source: SourceId,
-    /// The person's stable id there. Empty after a link by name, until the source confirms somebody called `login`.
+    /// The user's stable id at the source. Empty after a link by name, until the source confirms a user called `login`.
     pub subject: String,
-    /// The name with which the person logs in there. It can differ from the name of the account.
+    /// The user's log-in name at the source. It can differ from the account name.
     pub login: String,
-    /// The person's groups there.
+    /// The user's groups at the source.
     pub groups: BTreeSet<OutsideGroupKey>,
-    /// Whether the account is an administrator because the source says so, or was until the source refused the person.
+    /// Whether the source makes the account an administrator, or did until it rejected the user.
     pub administrator: bool,
-    /// Why the source refuses the person; `None`: it accepts them.
+    /// The reason the source rejects the user. `None` if it accepts them.
     pub refused: Option<SourceRefusal>,
-    /// A hash of the time at which the source says that the kept password was set; 0 if it does not say.
+    /// A hash of the time at which the stored password was set, according to the source. 0 if the source does not
+    /// report it.
     pub password_mark: u64,
 }
 
 impl OutsideAccount {
-    /// Whether both are about one person at one source.
+    /// Whether both refer to the same user at the same source.
     #[must_use]
     pub fn is_same_person(&self, other: &Self) -> bool {
         self.source == other.source && self.subject == other.subject
     }
 
-    /// What two concurrent statements about one person both allow.
+    /// Merges two concurrent versions for one user into the stricter one.
     #[must_use]
     pub(super) fn stricter(earlier: &Self, later: Self) -> Self {
         Self {
@@ -93,15 +94,15 @@ impl OutsideAccount {
     }
 }
 
-/// When a source last confirmed a person. The account's name is its key. It is apart from the account, so that renewals by
-/// two authorities never conflict with each other or with an administrator's change.
+/// The times at which a source last confirmed a user. The account name is its key. It is separate from the account, so
+/// that renewals by two authorities never conflict with each other or with an administrator's change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersonConfirmation {
-    /// When the account was created: its name may have been another's before.
+    /// The creation time of the account, since its name may have belonged to another account before.
     pub created: Timestamp,
-    /// When the source last said that the person exists and is active.
+    /// The last time the source confirmed that the user exists and is active.
     pub person: Timestamp,
-    /// When the source last accepted the person's password.
+    /// The last time the source accepted the user's password.
     pub password: Timestamp,
 }
 

@@ -1,4 +1,4 @@
-//! Details of accounts that not every site may read, as records hold them.
+//! Record values for account details that not every site may read.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue, RecordKey, RecordKind};
 
-/// What is known of an account and is no matter of every site. Whose it is, its key says.
+/// Account details that only some sites receive. The key names the account.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Particulars {
-    /// When the account was made: its name may have been another's before.
+    /// The creation time of the account, since its name may have belonged to another account before.
     pub created: Timestamp,
-    /// Texts, each under its name: `email`. Those this version does not know are left as they are.
+    /// Text fields by name, such as `email`. Unknown fields are preserved.
     pub texts: BTreeMap<String, String>,
 }
 
@@ -36,10 +36,10 @@ impl KindValue for Particulars {
     }
 }
 
-/// Whose [`Particulars`] are, as their key says.
+/// The key of [`Particulars`], which names the account.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ParticularsKey {
-    /// The kind of the record that says the rest: a person's, a robot's, a group's, a role's.
+    /// The kind of the main record: user, robot, group or role.
     pub of: RecordKind,
     /// The key of that record.
     pub name: String,
@@ -52,7 +52,7 @@ impl ParticularsKey {
         RecordKey::named(&format!("{}/{}", self.of, self.name))
     }
 
-    /// Reads a key; `None` when it is none of particulars.
+    /// Parses a record key. Returns `None` if it is not that of account details.
     #[must_use]
     pub fn read(key: &RecordKey) -> Option<Self> {
         let (of, name) = std::str::from_utf8(key.as_bytes()).ok()?.split_once('/')?;

@@ -1,4 +1,4 @@
-//! Replication policies, as records hold them. [`crate::placement`] computes what follows from them.
+//! Record values for replication policies. [`crate::placement`] evaluates them.
 
 use std::collections::BTreeSet;
 
@@ -8,11 +8,11 @@ use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
 
-/// When a site fetches the images that a policy assigns to it.
+/// The trigger for a site to fetch the images that a policy assigns to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PlacementMode {
-    /// As soon as it hears of them.
+    /// As soon as it learns of them.
     #[default]
     Eager,
     /// After a pull there: the site then completes the image and keeps it.
@@ -21,7 +21,7 @@ pub enum PlacementMode {
     Scheduled,
 }
 
-/// Which images belong at which sites, and how they get there. Its id is its key. In the scope of the whole mesh it
+/// A policy that assigns images to sites and controls their transfer. Its id is its key. In the mesh-wide scope it
 /// applies to all projects. An empty set or a zero is no restriction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacementPolicy {
@@ -55,15 +55,15 @@ pub struct PlacementPolicy {
     pub pushed_within: u64,
     /// The greatest age of the last pull at the site, in seconds.
     pub pulled_within: u64,
-    /// How many of the selected images of each repository count, the last pushed first.
+    /// The number of selected images to place per repository, the last pushed first.
     pub newest: u32,
     /// Selectors, one of which a site must meet: a name, or `LABEL=VALUE` joined by `&`, with `!=` for a negation.
     pub sites: BTreeSet<String>,
-    /// How many of the selected sites of each region hold an image.
+    /// The number of selected sites in each region that hold an image.
     pub min_copies: u32,
     /// The only regions in which the bytes of its repositories may be.
     pub allowed_regions: BTreeSet<String>,
-    /// When images are fetched.
+    /// The trigger for fetching images.
     pub mode: PlacementMode,
     /// For the mode `scheduled`: a cron expression.
     pub schedule: String,
@@ -79,9 +79,9 @@ pub struct PlacementPolicy {
     pub monthly_bytes: u64,
     /// Whether its sites drop the images of its repositories that no policy wants there.
     pub prune: bool,
-    /// When it was created.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was last changed.
+    /// The time of the last change.
     pub updated: Timestamp,
     /// Whether it has a rule that this version can't read. No version sets it in a record.
     pub unreadable: bool,

@@ -1,4 +1,4 @@
-//! Gates on pulls, their exceptions, and tags that wait for them, as records hold them.
+//! Record values for pull gates, their exceptions, and pending tags.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
 use crate::{Digest, Timestamp};
 
-/// What a gate does with an image that breaks its rules. Later is stricter.
+/// A gate's action on an image that breaks its rules. Later variants are stricter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GateMode {
@@ -31,7 +31,7 @@ pub struct PullGate {
     pub name: String,
     /// Free text.
     pub description: String,
-    /// What it does.
+    /// The action on an image that breaks the rules.
     pub mode: GateMode,
     /// Patterns of the repositories it applies to, without the project. Empty: all.
     pub repositories: BTreeSet<String>,
@@ -55,9 +55,9 @@ pub struct PullGate {
     pub hold: bool,
     /// Whether accounts that may push are refused the layers too.
     pub bind_pushers: bool,
-    /// When it was created.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was last changed.
+    /// The time of the last change.
     pub updated: Timestamp,
     /// Whether it has a rule that this version can't read, so that no image passes. No version sets it in a record.
     pub unreadable: bool,
@@ -152,15 +152,15 @@ pub struct GateException {
     pub repository: String,
     /// The one image it applies to.
     pub digest: Option<Digest>,
-    /// When it ends.
+    /// The expiry time.
     pub until: Timestamp,
-    /// Why it was made.
+    /// The justification for the exception.
     pub reason: String,
     /// Whether it applies to the floor of the mesh too.
     pub floor: bool,
-    /// When it was created.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was last changed.
+    /// The time of the last change.
     pub updated: Timestamp,
 }
 
@@ -190,7 +190,7 @@ impl KindValue for GateException {
         Self { until: earlier.until.min(later.until), floor: earlier.floor && later.floor, ..later }
     }
 
-    /// It has ended.
+    /// Treats the exception as expired.
     fn strictest(self) -> Self {
         Self { until: Timestamp(0), ..self }
     }
@@ -201,13 +201,13 @@ impl KindValue for GateException {
 pub struct HeldTag {
     /// The image that waits.
     pub digest: Option<Digest>,
-    /// What the tag named at the push. If it has moved since, the wait is over.
+    /// The tag's target at the time of the push. If the tag has moved since, the wait is over.
     pub previous: Option<Digest>,
     /// The account that pushed.
     pub pusher: String,
     /// The site that took the push, and sets the tag.
     pub site: String,
-    /// When it was pushed.
+    /// The time of the push.
     pub pushed: Timestamp,
 }
 

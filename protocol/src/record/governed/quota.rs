@@ -1,4 +1,4 @@
-//! Quotas, as records hold them.
+//! Record values for quotas.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,12 +6,12 @@ use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
 
-/// How much a project may hold.
+/// The storage limit of a project.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quota {
-    /// Most bytes; `None`: no bound.
+    /// The limit in bytes. `None` is unlimited.
     pub bytes: Option<u64>,
-    /// When it was set.
+    /// The time it was set.
     pub updated: Timestamp,
 }
 

@@ -1,4 +1,4 @@
-//! Rules that copy images to or from a registry outside the mesh, as records hold them.
+//! Record values for rules that copy images to or from an external registry.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
 
-/// What starts a rule.
+/// The trigger that starts a rule.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RuleTrigger {
@@ -19,7 +19,7 @@ pub enum RuleTrigger {
     EventBased,
 }
 
-/// What a filter looks at.
+/// The property that a filter tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RuleFilterKind {
@@ -36,7 +36,7 @@ pub enum RuleFilterKind {
 /// One condition of a rule. All must hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuleFilter {
-    /// What it looks at.
+    /// The property to test.
     pub kind: RuleFilterKind,
     /// One pattern, or the names of labels.
     pub values: Vec<String>,
@@ -44,7 +44,7 @@ pub struct RuleFilter {
     pub excludes: Option<bool>,
 }
 
-/// A rule for an outside registry. Its id is its key. It names private projects, so it stands in
+/// A replication rule for an external registry. Its id is its key. It names private projects, so it is stored in
 /// [`crate::record::ScopeId::personal`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicationRule {
@@ -52,7 +52,7 @@ pub struct ReplicationRule {
     pub id: u32,
     /// Its name.
     pub name: String,
-    /// What it is for.
+    /// Free text.
     pub description: String,
     /// Whether it is switched off.
     pub disabled: bool,
@@ -64,13 +64,13 @@ pub struct ReplicationRule {
     pub site: String,
     /// Its conditions, in the order in which they were given.
     pub filters: Vec<RuleFilter>,
-    /// What starts it.
+    /// The trigger that starts it.
     pub trigger: RuleTrigger,
     /// Six cron fields, for [`RuleTrigger::Scheduled`].
     pub cron: String,
-    /// What names begin with at the destination. Empty: names stay as they are.
+    /// The name prefix at the destination. If empty, names are unchanged.
     pub namespace: String,
-    /// How many leading components the namespace replaces; -1 for all but the last.
+    /// The number of leading components that the namespace replaces, or -1 for all but the last.
     pub replaced: i32,
     /// Whether a tag that names something else at the destination is moved.
     pub overrides: bool,
@@ -82,9 +82,9 @@ pub struct ReplicationRule {
     pub in_chunks: bool,
     /// Whether an execution is refused while another one runs.
     pub single_active: bool,
-    /// When it was created.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was last changed.
+    /// The time of the last change.
     pub updated: Timestamp,
 }
 
@@ -117,7 +117,7 @@ impl KindValue for ReplicationRule {
     const DELETE_WINS: bool = true;
     const EDITED: bool = true;
 
-    /// Versions that disagree on what goes where copy nothing until the conflict is settled.
+    /// Versions that disagree on the source, destination or filters copy nothing until the conflict is resolved.
     fn stricter(earlier: Self, later: Self) -> Self {
         let agree = (earlier.upstream, earlier.pulls, &earlier.filters, &earlier.namespace)
             == (later.upstream, later.pulls, &later.filters, &later.namespace);

@@ -1,4 +1,4 @@
-//! Retention rules and immutability rules, as records hold them.
+//! Record values for retention rules and immutability rules.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +8,9 @@ use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
 
-/// Which tags a rule is about. Patterns are [`crate::doublestar`]; an empty field is no restriction.
+/// The tags that a rule applies to. Patterns are [`crate::doublestar`]. An empty field is no restriction.
 ///
-/// Its encoding is frozen: a further filter is a numbered field of the rules.
+/// Its encoding is frozen: a new filter must be a numbered field of the rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TagSelection {
     /// Patterns of repositories, without the project.
@@ -41,31 +41,32 @@ impl TagSelection {
     }
 }
 
-/// Which of the selected images of a repository a rule keeps.
+/// The part of a repository's selected images that a rule keeps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeepLimit {
     /// All.
     #[default]
     All,
-    /// So many, the last pushed first.
+    /// This many, the last pushed first.
     Newest(u32),
-    /// So many, the last pulled first.
+    /// This many, the last pulled first.
     LastPulled(u32),
-    /// Those pushed within so many seconds.
+    /// Those pushed within this many seconds.
     PushedWithin(u64),
-    /// Those pulled within so many seconds.
+    /// Those pulled within this many seconds.
     PulledWithin(u64),
 }
 
-/// Keeps images. In the repositories that a rule is about, a run deletes what no rule keeps. Its id is its key.
+/// A rule that keeps images. In the repositories that a rule covers, a run deletes the images that no rule keeps. Its
+/// id is its key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetentionRule {
     /// Its id.
     pub id: u32,
     /// Its name.
     pub name: String,
-    /// Its place in the list that a client of Harbor sent, from 1; 0: after those.
+    /// Its position in the list that a Harbor client sent, from 1. 0 sorts after those.
     pub position: u32,
     /// Whether runs ignore it.
     pub disabled: bool,
@@ -75,11 +76,11 @@ pub struct RetentionRule {
     pub untagged: bool,
     /// Names of labels, all of which the image must have.
     pub labels: BTreeSet<String>,
-    /// Which of the selected images stay.
+    /// The part of the selected images to keep.
     pub limit: KeepLimit,
-    /// When it was created.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was last changed.
+    /// The time of the last change.
     pub updated: Timestamp,
     /// Whether it has conflicting versions, or a field that this version can't read. No version sets it in a record.
     pub unclear: bool,
@@ -128,9 +129,9 @@ pub struct ImmutableRule {
     pub disabled: bool,
     /// Its repositories and tags.
     pub selection: TagSelection,
-    /// When it was created.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was last changed.
+    /// The time of the last change.
     pub updated: Timestamp,
 }
 

@@ -1,4 +1,4 @@
-//! Robots and their rights, as records hold them.
+//! Record values for robots and their rights.
 
 use std::collections::BTreeSet;
 
@@ -13,26 +13,26 @@ use crate::record::{FormatLevel, KindValue};
 pub struct Robot {
     /// Its id.
     pub id: u32,
-    /// Raised by each change that ends what was logged in before.
+    /// A counter that increases with each change that invalidates existing log-ins.
     pub generation: u64,
-    /// What it may do where: "namespace resource:action", ascending; the namespace is `/` for the system, `*` for all
+    /// Its permissions as "namespace resource:action", ascending. The namespace is `/` for the system, `*` for all
     /// projects, or a project's name.
     pub permissions: Vec<String>,
-    /// Whether it is shut out for now.
+    /// Whether it is locked out.
     pub disabled: bool,
-    /// Until when it lives.
+    /// The expiry time.
     pub expires: Option<Timestamp>,
-    /// How many days it was given, for show; `None`: for ever.
+    /// The granted lifetime in days, for display. `None` is unlimited.
     pub days: Option<u32>,
     /// SHA-256 of its secret, which has 256 random bits.
     pub secret: [u8; 32],
     /// Free text.
     pub description: String,
-    /// Who made it.
+    /// The account that created it.
     pub creator: String,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was changed last.
+    /// The time of the last change.
     pub updated: Timestamp,
     /// Whether its pulls do not count as a use of the image. Older sites count them, and so keep more.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -66,13 +66,13 @@ impl KindValue for Robot {
     }
 }
 
-/// What a robot of the system may do in one project. It stands with that project, so that no other site learns of it. Its key
-/// is the robot's name; it is the right of one robot alone, and of no later one of that name.
+/// A system robot's permissions in one project. They are stored in that project's scope, so that other sites do not
+/// learn of them. The key is the robot's name, but they do not apply to a later robot of that name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RobotRights {
     /// The robot's id.
     pub robot: u32,
-    /// When the robot was made.
+    /// The creation time of the robot.
     pub created: Timestamp,
     /// "resource:action".
     pub permissions: BTreeSet<String>,

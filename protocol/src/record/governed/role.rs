@@ -1,4 +1,4 @@
-//! Custom roles, as records hold them.
+//! Record values for custom roles.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
 
-/// A set of permissions that someone named. Its name is its key.
+/// A named set of permissions. Its name is its key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CustomRole {
     /// Its id, beyond those of the built-in roles.
@@ -17,9 +17,9 @@ pub struct CustomRole {
     pub permissions: BTreeSet<String>,
     /// Free text.
     pub description: String,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was changed last.
+    /// The time of the last change.
     pub updated: Timestamp,
 }
 

@@ -1,4 +1,4 @@
-//! Scanners and what they found, as records hold them.
+//! Record values for scanners and scan results.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue, MAX_VALUE};
 use crate::{Digest, Timestamp, canonical};
 
-/// How bad a vulnerability is. Later is worse.
+/// The severity of a vulnerability. Later variants are worse.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "each is named as what it is")]
@@ -26,13 +26,13 @@ impl Severity {
     /// All of them, the mildest first.
     pub const ALL: [Self; 6] = [Self::Unknown, Self::Negligible, Self::Low, Self::Medium, Self::High, Self::Critical];
 
-    /// Its word, in lower case.
+    /// Its name, in lower case.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         ["unknown", "negligible", "low", "medium", "high", "critical"][self as usize]
     }
 
-    /// Reads a word in any letter case.
+    /// Parses a name, ignoring case.
     #[must_use]
     pub fn from_word(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|severity| severity.as_str().eq_ignore_ascii_case(word))
@@ -50,28 +50,28 @@ pub struct Finding {
     pub version: String,
     /// The version that fixes it. Empty: there is none.
     pub fixed: String,
-    /// How bad it is.
+    /// The severity.
     pub severity: Severity,
     /// Its CVSS score in tenths. 0: none is known.
     pub score: u8,
-    /// When it was first seen in this image.
+    /// The time it was first seen in this image.
     pub first_seen: Timestamp,
 }
 
-/// Findings of one severity for which a verdict has no room.
+/// Findings of one severity that do not fit into a verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OmittedFindings {
     /// Their severity.
     pub severity: Severity,
     /// Whether they have a fix.
     pub fixable: bool,
-    /// How many they are.
+    /// The number of findings.
     pub count: u32,
-    /// When the oldest was first seen.
+    /// The time the oldest was first seen.
     pub first_seen: Timestamp,
 }
 
-/// A part of an image that the scanner could not judge.
+/// A part of an image that the scanner could not assess.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanGap {
     /// The cause, as a clause such as `alpine 3.16 is past its end of life`.
@@ -80,16 +80,16 @@ pub struct ScanGap {
     pub is_total: bool,
 }
 
-/// What a scan found in an image. Its key is that of the manifest. It is written only when the findings change.
+/// The result of scanning an image. Its key is that of the manifest. It is written only when the findings change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanVerdict {
     /// The name of the scanner.
     pub scanner: String,
     /// Its version.
     pub scanner_version: String,
-    /// When the vulnerability database was made.
+    /// The build time of the vulnerability database.
     pub database: Timestamp,
-    /// When the image was scanned.
+    /// The time of the scan.
     pub scanned: Timestamp,
     /// The findings, the most severe first, and among equals those with a fix.
     pub findings: Vec<Finding>,
@@ -99,7 +99,7 @@ pub struct ScanVerdict {
     pub sbom: Option<Digest>,
     /// The referrer with the full report.
     pub report: Option<Digest>,
-    /// The parts that were not judged. An image with a gap is never clean.
+    /// The parts that were not assessed. An image with a gap is never clean.
     pub gaps: Vec<ScanGap>,
 }
 
@@ -120,8 +120,8 @@ impl ScanVerdict {
     /// The bytes that listed findings may take. The rest of a record is for the other fields.
     const ROOM: usize = MAX_VALUE - 2048;
 
-    /// Sets the findings: sorted, as many as fit, and the others counted. A finding that `earlier` has keeps its date.
-    /// One that `earlier` may have omitted gets the date of the omitted ones, so that no grace begins anew.
+    /// Sets the findings: sorts them, lists as many as fit and counts the rest. A finding that `earlier` has keeps its
+    /// date. One that `earlier` may have omitted gets the date of the omitted ones, so that no grace period restarts.
     #[must_use]
     pub fn with_findings(mut self, mut findings: Vec<Finding>, earlier: Option<&Self>) -> Self {
         if let Some(earlier) = earlier {
@@ -154,7 +154,7 @@ impl ScanVerdict {
         Self { findings, ..self }
     }
 
-    /// How many findings there are of each severity, omitted ones included: all, and those with a fix.
+    /// Counts the findings of each severity, omitted ones included: all, and those with a fix.
     #[must_use]
     pub fn counts(&self) -> BTreeMap<Severity, (u32, u32)> {
         let listed = self.findings.iter().map(|finding| (finding.severity, !finding.fixed.is_empty(), 1));
@@ -192,7 +192,7 @@ impl KindValue for ScanVerdict {
     const DELETE_WINS: bool = false;
     const EDITED: bool = false;
 
-    /// That of the newer database.
+    /// Picks the verdict with the newer database.
     fn stricter(earlier: Self, later: Self) -> Self {
         if earlier.database > later.database { earlier } else { later }
     }
@@ -210,11 +210,12 @@ pub struct ScanEpoch {
     pub site: String,
     /// The name of the scanner.
     pub scanner: String,
-    /// The site's verdicts in the project hold for the database of this time too. 0: it has not matched them again yet.
+    /// The time of a database for which the site's verdicts in the project also hold. 0 if it has not rematched them
+    /// yet.
     pub database: Timestamp,
-    /// The images for which that is not so.
+    /// The images for which that does not apply.
     pub except: BTreeSet<Digest>,
-    /// When it was stated.
+    /// The time of the statement.
     pub stated: Timestamp,
 }
 
@@ -253,19 +254,19 @@ pub struct ScannerAdapter {
     pub description: String,
     /// Its address.
     pub url: String,
-    /// How the secret is sent: `Basic`, `Bearer`, `X-ScannerAdapter-API-Key`, or nothing.
+    /// The scheme for sending the secret: `Basic`, `Bearer`, `X-ScannerAdapter-API-Key`, or nothing.
     pub auth: String,
     /// Whether its certificate goes unchecked.
     pub skip_certificate_check: bool,
-    /// Whether it is told the address of the node's listener rather than the public one.
+    /// Whether it is given the address of the node's listener rather than the public one.
     pub use_internal_address: bool,
     /// Whether it is switched off.
     pub disabled: bool,
     /// The site that uses it. Empty: every authority.
     pub site: String,
-    /// When it was created.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was last changed.
+    /// The time of the last change.
     pub updated: Timestamp,
 }
 

@@ -1,4 +1,4 @@
-//! Settings by name, as records hold them.
+//! Record values for named settings.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::record::{FormatLevel, KindValue};
 /// A setting of the whole mesh. Its name is its key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingValue {
-    /// What it is set to, as JSON.
+    /// The value, as JSON.
     pub value: String,
 }
 

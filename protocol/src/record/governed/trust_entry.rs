@@ -1,4 +1,4 @@
-//! Whose signatures count, as records hold it.
+//! Record values for trusted signers.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
 
-/// What a trust entry holds.
+/// The kind of key material in a trust entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TrustKind {
@@ -21,7 +21,7 @@ pub enum TrustKind {
     X509,
 }
 
-/// What a signer is trusted for.
+/// A purpose for which a signer is trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TrustPurpose {
@@ -42,7 +42,7 @@ pub struct TrustEntry {
     pub name: String,
     /// Free text.
     pub description: String,
-    /// What `material` is.
+    /// The kind of `material`.
     pub kind: TrustKind,
     /// Public keys or certificates as PEM, or a sigstore root as JSON.
     pub material: String,
@@ -50,13 +50,13 @@ pub struct TrustEntry {
     pub identity: String,
     /// The OIDC issuer of a keyless signer.
     pub issuer: String,
-    /// What its signatures count for.
+    /// The purposes for which its signatures count.
     pub purposes: BTreeSet<TrustPurpose>,
     /// Whether its signatures no longer count.
     pub revoked: bool,
-    /// When it was created.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was last changed.
+    /// The time of the last change.
     pub updated: Timestamp,
 }
 

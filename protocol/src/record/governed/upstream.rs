@@ -1,4 +1,4 @@
-//! Upstream registries and their tags, as records hold them.
+//! Record values for upstream registries and their tags.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
 use crate::{Digest, Timestamp};
 
-/// A registry outside the mesh that content is taken from. Its id is its key, for its name may change. Credentials are
+/// An external registry that content is fetched from. Its id is its key, because its name may change. Credentials are
 /// never stored in records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upstream {
@@ -16,27 +16,27 @@ pub struct Upstream {
     pub id: u32,
     /// Its name.
     pub name: String,
-    /// What kind of registry it is, in Harbor's words: `docker-hub`.
+    /// The registry type by Harbor's name, such as `docker-hub`.
     pub kind: String,
-    /// Where it is: scheme, host and port.
+    /// Its scheme, host and port.
     pub url: String,
     /// Free text.
     pub description: String,
-    /// Whether it is spoken with though nobody vouches for its certificate.
+    /// Whether its certificate is accepted without verification.
     pub insecure: bool,
-    /// Certificates, PEM, that are believed there beside those the machine believes.
+    /// PEM certificates trusted for it, in addition to the system's.
     pub certificates: String,
-    /// Hosts beside its own that give out tokens for it.
+    /// Hosts other than its own that issue tokens for it.
     pub realms: BTreeSet<String>,
-    /// Whether it may stand at an address that the open network does not reach.
+    /// Whether it may be at a private network address.
     pub private: bool,
-    /// Whether anyone may pull what it has: for runtimes, which show mirrors no credentials.
+    /// Whether anyone may pull its content. This is for runtimes, which send no credentials to mirrors.
     pub open: bool,
-    /// What it is asked for at most.
+    /// The limits on requests to it.
     pub limits: UpstreamLimits,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was changed last.
+    /// The time of the last change.
     pub updated: Timestamp,
 }
 
@@ -59,7 +59,7 @@ impl KindValue for Upstream {
     }
 }
 
-/// What one site asks of an upstream at most; `None`: no bound but the node's own.
+/// One site's limits on requests to an upstream. With `None`, only the node's own limit applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpstreamLimits {
     /// Connections at once.
@@ -70,13 +70,13 @@ pub struct UpstreamLimits {
     pub bytes: Option<u64>,
 }
 
-/// What a tag of an upstream named when it was asked. Its key is that of the tag in the repository that stands for the
-/// upstream's; no tag follows from it.
+/// The target of an upstream tag at the time it was resolved. Its key is that of the tag in the proxy repository. It
+/// does not create a tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObservedTag {
     /// The manifest.
     pub digest: Digest,
-    /// When it was asked.
+    /// The time it was resolved.
     pub at: Timestamp,
 }
 

@@ -1,4 +1,4 @@
-//! Users and groups, as records hold them.
+//! Record values for users and groups.
 
 use std::collections::BTreeSet;
 
@@ -9,33 +9,34 @@ use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
 
-/// A person's account. Its name is its key. How a password is checked is said by no record, only what names it.
+/// A user account. Its name is its key. No record holds the password verifier, only a commitment to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
     /// Its id.
     pub id: u32,
-    /// Raised by each change that ends what was logged in before: a new password, a lesser right, a lock.
+    /// A counter that increases with each change that invalidates existing log-ins: a new password, reduced rights, a
+    /// lock.
     pub generation: u64,
-    /// Whether the person administers the system.
+    /// Whether the user administers the system.
     pub administrator: bool,
-    /// Whether the person is shut out for now.
+    /// Whether the user is locked out.
     pub disabled: bool,
-    /// Where to reach the person.
+    /// The user's email address.
     pub email: String,
-    /// What the person is called.
+    /// The user's real name.
     pub real_name: String,
     /// Free text.
     pub comment: String,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was changed last.
+    /// The time of the last change.
     pub updated: Timestamp,
-    /// [`commitment`] to how the password is checked, so that no site can give another one in its place. `None` in
-    /// records of earlier versions: their passwords are good where they were set. For a person from a source, `None`
-    /// means that no password is kept.
+    /// The [`commitment`] to the password verifier, so that no site can substitute another. `None` in records of
+    /// earlier versions, whose passwords are valid where they were set. For an external user, `None` means that no
+    /// password is stored.
     #[serde(skip)]
     pub verifier: Option<[u8; 32]>,
-    /// The identity source that the person comes from; `None` for a local account.
+    /// The user's identity source. `None` for a local account.
     #[serde(skip)]
     pub outside: Option<OutsideAccount>,
     /// Whether its pulls do not count as a use of the image. Older sites count them, and so keep more.
@@ -78,35 +79,35 @@ impl KindValue for User {
     }
 }
 
-/// What a record says of how a password is checked. That has a random salt of 128 bits in it, so who knows this alone can
-/// try no passwords.
+/// Returns the commitment to a password verifier that a record holds. The verifier contains a random 128-bit salt, so
+/// the commitment alone allows no password guessing.
 #[must_use]
 pub fn commitment(verifier: &[u8]) -> [u8; 32] {
     blake3::derive_key("portolan password verifier 1", verifier)
 }
 
 impl User {
-    /// Whether this is how the password is checked, as far as the record says.
+    /// Whether the record accepts this password verifier.
     #[must_use]
     pub fn is_checked_by(&self, verifier: &[u8]) -> bool {
         self.verifier.map_or(self.outside.is_none(), |said| said == commitment(verifier))
     }
 }
 
-/// Several persons. Its name is its key.
+/// A group of users. Its name is its key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
     /// Its id.
     pub id: u32,
-    /// Where its members are known: 1 LDAP, 2 HTTP, 3 OIDC, as Harbor counts them.
+    /// The source of its members, by Harbor's numbers: 1 LDAP, 2 HTTP, 3 OIDC.
     pub origin: u8,
-    /// What its source calls it: a distinguished name, or the value of a claim.
+    /// Its name at the source: a distinguished name, or the value of a claim.
     pub dn: String,
     /// Ids of local users that belong to it.
     pub members: BTreeSet<u32>,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was changed last.
+    /// The time of the last change.
     pub updated: Timestamp,
     /// The group of an identity source whose members belong to it too.
     #[serde(skip)]

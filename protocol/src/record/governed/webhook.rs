@@ -1,4 +1,4 @@
-//! Webhooks, as records hold them.
+//! Record values for webhooks.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ pub struct Webhook {
     pub name: String,
     /// Free text.
     pub description: String,
-    /// Where events are sent. The path is often a credential, so the audit log gets only the host.
+    /// The URL that events are sent to. The path is often a credential, so the audit log gets only the host.
     #[serde(serialize_with = "without_path")]
     pub url: String,
     /// The body that is sent.
@@ -45,9 +45,9 @@ pub struct Webhook {
     pub site: String,
     /// The key of the node that created it, as text.
     pub origin: String,
-    /// When it was created.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was last changed.
+    /// The time of the last change.
     pub updated: Timestamp,
 }
 

@@ -1,4 +1,4 @@
-//! Which tokens of CI systems and clusters stand for which robots, as records hold it.
+//! Record values that map the tokens of CI systems and clusters to robots.
 
 use std::collections::BTreeSet;
 
@@ -20,9 +20,9 @@ pub struct WorkloadTrust {
     pub description: String,
     /// Whether its tokens are refused.
     pub disabled: bool,
-    /// What `iss` must be.
+    /// The required value of `iss`.
     pub issuer: String,
-    /// What `aud` must contain.
+    /// The value that `aud` must contain.
     pub audience: String,
     /// Claims that must all be there, each as `NAME=VALUE`.
     pub claims: BTreeSet<String>,
@@ -32,9 +32,9 @@ pub struct WorkloadTrust {
     pub keys: String,
     /// Further trusted certificates for that fetch, as PEM.
     pub certificates: String,
-    /// When it was created.
+    /// The creation time.
     pub created: Timestamp,
-    /// When it was last changed.
+    /// The time of the last change.
     pub updated: Timestamp,
 }
 
@@ -76,8 +76,8 @@ impl KindValue for WorkloadTrust {
     }
 }
 
-/// The key set that an authority fetched for a [`WorkloadTrust`], under the same key and scope. It is apart from the trust,
-/// so that a fetch never conflicts with an administrator's change.
+/// The key set that an authority fetched for a [`WorkloadTrust`], under the same key and scope. It is a separate
+/// record, so that a fetch never conflicts with an administrator's change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IssuerKeys {
     /// The issuer that published it.

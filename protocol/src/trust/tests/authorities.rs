@@ -1,4 +1,4 @@
-//! Who may end, suspend and endorse whom, and that authorities can't undo each other.
+//! Tests of the rights to revoke, suspend and endorse, and that authorities cannot undo each other.
 
 use super::*;
 
@@ -89,7 +89,7 @@ fn two_authorities_accuse_each_other_and_sites_go_on() {
     let own = mesh.tag(1, scope(7));
     assert_eq!(mesh.judge(&own), Ok(()), "what is no act of trust is not touched");
     assert!(mesh.trust().is_suspended(&key(1)) && mesh.trust().is_suspended(&key(2)));
-    // The root speaks for one of them.
+    // The root lifts the suspension of one of them.
     let lift = Suspension { node: key(1), lifted: true, last: Vec::new() };
     mesh.write(0, Mesh::trust_scope(), RecordKind::SUSPENSION, &lift, vec![second]);
     assert_eq!((mesh.judge(&newcomer), mesh.judge(&tag)), (Ok(()), Ok(())));
@@ -145,7 +145,7 @@ fn a_compromised_authoritys_acts_count_as_root_or_a_named_authority_endorses() {
     let grant_of = |mesh: &Mesh, id| mesh.held.iter().find(|held| held.record.id() == id).unwrap().record.clone();
     let (third, fourth) = (grant_of(&mesh, third), grant_of(&mesh, fourth));
     let (by_three, by_four) = (mesh.tag(3, scope(7)), mesh.tag(4, scope(7)));
-    // The fallen authority's own endorsements, before and after, are worth nothing.
+    // The compromised authority's own endorsements, before and after, have no effect.
     mesh.endorse(1, 1, trust_scope, 5, &[&fourth]);
     let list = mesh.endorse(0, 1, trust_scope, 1, &[&third]);
     let verdict = Mesh::compromise(0, &[(trust_scope, 1, &[list])], &[2]);
@@ -154,7 +154,7 @@ fn a_compromised_authoritys_acts_count_as_root_or_a_named_authority_endorses() {
     assert_eq!(mesh.judge(&by_four), Err(VoidReason::NoGrant));
     mesh.endorse(2, 1, trust_scope, 6, &[&fourth]);
     assert_eq!(mesh.judge(&by_four), Ok(()), "the root named authority 2");
-    // Were it compromised too, its word would not count any more.
+    // If it is compromised too, its endorsement no longer counts.
     let list = mesh.endorse(0, 2, trust_scope, 2, &[]);
     let verdict = Mesh::compromise(0, &[(trust_scope, 2, &[list])], &[1]);
     mesh.revoke(0, 2, verdict);

@@ -1,4 +1,4 @@
-//! What stands of a node that was retired, narrowed, or compromised.
+//! Tests of the records that stay valid when a node is retired, narrowed or compromised.
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn retired_with_a_farewell_ends_where_the_node_itself_said() {
     let after = mesh.tag(3, scope(7));
     let ending = mesh.revoke(1, 3, RevocationVerdict::Retired { farewell: Some(farewell) });
     assert_eq!((mesh.judge(&before), mesh.judge(&after)), (Ok(()), Err(VoidReason::Revoked(ending))));
-    // Someone else's farewell is no word of this node.
+    // Another node's farewell does not count for this one.
     let mut other = Mesh::new();
     let tag = other.tag(3, scope(7));
     let foreign = other.act(4, RecordKind::FAREWELL, &Farewell { last: Vec::new() });
@@ -97,7 +97,7 @@ fn a_hidden_scope_is_endorsed_by_its_home_alone() {
     assert_ne!(list, unasked);
     assert_eq!(mesh.judge(&good), Ok(()));
     assert!(mesh.judge(&bad).is_err(), "only the list that was named counts of one who is no authority");
-    // It can't vouch for itself when it fell too.
+    // It cannot endorse itself once it is compromised too.
     let verdict = Mesh::compromise(1, &[], &[]);
     mesh.revoke(1, 4, verdict);
     assert_eq!(mesh.judge(&bad), Ok(()), "its list no longer counts: the scope is unjudged again, nothing is void");
@@ -115,7 +115,7 @@ fn what_changed_names_those_whose_records_are_to_be_weighed_again() {
     let changed = mesh.trust().changed_since(&before);
     assert!(changed.contains(&key(1)) && changed.contains(&key(3)) && changed.contains(&key(4)));
     assert!(!changed.contains(&key(2)));
-    // Whom a verdict asks to endorse may do so from then on, also what it wrote before.
+    // An endorser that a revocation names may endorse from then on, and its earlier lists count too.
     let mut mesh = Mesh::new();
     let list = mesh.endorse(4, 3, scope(7), 1, &[]);
     let before = mesh.trust();

@@ -1,10 +1,10 @@
-//! What holds of any history of acts of trust, drawn at random.
+//! Property tests over random histories of trust records.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// A random history of acts of trust: who does what to whom.
+/// One step of a random history: an author, an action and a target.
 #[derive(Clone, Debug)]
 enum Deed {
     Admit { by: u8, node: u8, rights: u8 },

@@ -1,4 +1,4 @@
-//! The level of the mesh: who can raise it, and who can hold it back.
+//! Tests of the level of the mesh, and of the sites that can raise it or hold it back.
 
 use super::*;
 use crate::record::FieldTag;
@@ -35,7 +35,7 @@ impl Mesh {
         assert_eq!(extended, Some(self.trust()));
     }
 
-    /// The level, and what a newcomer has to read, as node 1 sees them.
+    /// Returns the level of the mesh and the level required to join, as node 1 sees them.
     fn levels(&self) -> (u32, u32) {
         let trust = self.trust();
         (trust.levels(key(1)).level().0, trust.levels(key(1)).required().0)

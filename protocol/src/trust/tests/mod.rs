@@ -1,5 +1,5 @@
-//! Stories of trust: who may speak, what stands when someone may no longer, and that authorities can't undo each other.
-//! [`Mesh`] is the kit.
+//! Scenario tests of trust: permissions, the effects of revocation, and conflicts between authorities. [`Mesh`] is the
+//! fixture.
 
 mod authorities;
 mod endings;

@@ -1,4 +1,4 @@
-//! What a grant allows, and how far it reaches down a chain.
+//! Tests of the permissions of a grant along a chain.
 
 use super::*;
 
@@ -47,7 +47,7 @@ fn rights_only_narrow_down_a_chain() {
     let trust = mesh.trust();
     assert_eq!(trust.judge(&tag, Some(GrantAction::Tag), Some(&"other".parse().unwrap())), Err(VoidReason::NoRight));
     assert_eq!(trust.judge(&tag, Some(GrantAction::Push), Some(&"app".parse().unwrap())), Err(VoidReason::NoRight));
-    // Judged by its last grant alone, and not by those that stands on, it may do what nobody could give it.
+    // Evaluated by its last grant alone, without the ancestors, it has rights that nobody could give it.
     let mut alone = trust;
     alone.grants.get_mut(&mesh.grants[&6]).unwrap().issuer = None;
     assert_eq!(alone.judge(&tag, Some(GrantAction::Tag), Some(&"other".parse().unwrap())), Ok(()));

@@ -1,5 +1,5 @@
-//! Stolen sites and authorities, with verdicts built as a node builds them. A record arrives at the time that equals its
-//! index in the mesh.
+//! Tests of stolen sites and authorities, with revocations built as a node builds them. A record arrives at the time
+//! that equals its index in the mesh.
 
 use super::*;
 

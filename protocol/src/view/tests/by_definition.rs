@@ -1,5 +1,5 @@
-//! The view by its definition, word for word and without any of the code under test: what both ways of computing it are
-//! held against.
+//! A reference implementation of the view, straight from its definition and independent of the code under test. Both
+//! ways of computing the view are compared with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -99,7 +99,7 @@ fn void(set: &RecordSet, judge: &Fake, topic: &Topic, held: &StoredRecord) -> Op
     (said.home && !modes.contains(&(said.epoch, own))).then_some(VoidReason::NotHome)
 }
 
-/// Whom a version follows.
+/// Returns the versions that a version follows.
 fn follows(versions: &[StoredRecord], of: &StoredRecord) -> Vec<RecordId> {
     let body = of.record.body().unwrap();
     let line = |held: &StoredRecord| (held.record.author(), held.record.body().unwrap().position.incarnation);
@@ -110,7 +110,7 @@ fn follows(versions: &[StoredRecord], of: &StoredRecord) -> Vec<RecordId> {
     in_line.chain(body.prev.iter().copied().filter(|id| versions.iter().any(|held| held.record.id() == *id))).collect()
 }
 
-/// What each version reaches by these steps.
+/// Returns the transitive closure of `step` for each version.
 fn closure(
     versions: &[StoredRecord],
     step: impl Fn(&StoredRecord) -> Vec<RecordId>,
@@ -129,7 +129,7 @@ fn closure(
     reaches
 }
 
-/// What a topic comes to.
+/// Computes the state of a topic.
 pub(super) fn topic(set: &RecordSet, judge: &Fake, topic: &Topic) -> (Versions, TopicView) {
     let versions = held(set, topic);
     let reaches = closure(&versions, |held| follows(&versions, held));

@@ -1,4 +1,4 @@
-//! What records cost, in bytes and in reads, so that the figures hold on a busy machine too.
+//! The cost of records, measured in bytes and reads so that the results also hold on a busy machine.
 
 use std::cell::Cell;
 

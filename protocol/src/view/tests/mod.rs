@@ -1,4 +1,4 @@
-//! A mesh of a few authors that say whatever a test wants, and a judge that believes whom it is told to.
+//! Test fixtures: a few authors that write arbitrary records, and a configurable judge.
 
 mod by_definition;
 mod costs;
@@ -67,7 +67,7 @@ fn site(n: usize) -> String {
     format!("site-{n}")
 }
 
-/// Believes everyone but whom it is told not to.
+/// A judge that accepts every author unless configured otherwise.
 #[derive(Clone, Debug, Default)]
 struct Fake {
     sites: BTreeMap<RecordId, String>,

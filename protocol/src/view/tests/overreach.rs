@@ -1,4 +1,4 @@
-//! What a site can't take from others: the tags of a home, content that it did not write, and pushes that it forgot.
+//! Tests that a site cannot override a home's tags, content that it did not write, or pushes that it forgot.
 
 use super::*;
 use crate::record::value::Value;
@@ -131,7 +131,7 @@ fn a_gap_in_a_history_is_not_taken_for_a_rollback() {
 }
 
 /// The machine has received another site's version, but not yet its own that this one overwrote, and writes at a reused
-/// place. Its forgotten version then follows the new one by place, and the new one follows it by name.
+/// position. Its forgotten version then follows the new one by position, and the new one follows it by id.
 #[test]
 fn a_rolled_back_machine_settles_the_circle_that_its_reused_place_closed() {
     for (what, theirs, latest) in [("push", Some(2), Some(3)), ("delete", Some(2), None), ("revival", None, Some(3))] {

@@ -1,4 +1,5 @@
-//! Whatever is said in whatever order it arrives: the kept view is the one from scratch, and both are the definition.
+//! Property tests: for any records in any order, the stored view equals the one from scratch, and both match the
+//! definition.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use super::{scope, sign, site, tag, withdrawn_manifest};
 use crate::record::value::{ProjectLife, TagMode, TagValue};
 use crate::record::{Incarnation, Position, Record, RecordId, RecordKind, RecordSet, ScopeId, ValueLayout as _};
 
-/// What someone says.
+/// The content of a generated record.
 #[derive(Clone, Debug)]
 enum Word {
     Tag {
@@ -43,11 +44,11 @@ enum Word {
     Member {
         removed: bool,
     },
-    /// In a scope whose project nobody shows.
+    /// In a scope that has no project record.
     Nameless,
 }
 
-/// One record to be, and how it arrives.
+/// A record to generate, and the way it arrives.
 #[derive(Clone, Debug)]
 struct Line {
     author: usize,
@@ -55,7 +56,7 @@ struct Line {
     seq: u64,
     time: u64,
     word: Word,
-    /// Which of the records before it on its topic it names, as bits; the last bit: one of another topic.
+    /// A bit mask of the earlier records on its topic that it names. The last bit names one of another topic.
     prev: u8,
     /// Its place in the order of arrival.
     place: u16,
@@ -64,7 +65,7 @@ struct Line {
     at_once: bool,
     /// Whether it comes without its value first.
     late: bool,
-    /// A change of the judge's mind after it: about whom, and whether for the worse.
+    /// A change of trust after it: the affected author, and whether for the worse.
     flip: Option<(usize, bool)>,
 }
 
@@ -217,7 +218,7 @@ fn check(view: &View<MemoryViewStore>, set: &RecordSet, judge: &Fake) -> Result<
     Ok(())
 }
 
-/// Lets lines arrive in their order, checking after each step; gives back what is there then.
+/// Delivers the lines in the given order, checks after each step, and returns the final state.
 fn arrive(lines: &[Line], order: &[usize]) -> Result<(View<MemoryViewStore>, RecordSet, Fake), TestCaseError> {
     let said = said(lines);
     let (mut set, mut judge) = (RecordSet::default(), judge());

@@ -1,4 +1,4 @@
-//! What is no version, what is void, and what a site may forget.
+//! Tests of ignored records, void records and trimming.
 
 use super::super::ViewStore;
 use super::*;

@@ -1,4 +1,4 @@
-//! What happens to people: told one by one.
+//! Scenario tests of the view.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -55,7 +55,7 @@ fn a_home_moved_during_a_partition() {
     assert_eq!((world.void(&old), world.void(&new)), (None, None));
     assert_eq!(world.live(&tag("v1")), Some(new), "the greater epoch wins over time");
     assert!(world.of(&tag("v1")).is_conflict(), "and what the old home said is shown");
-    // Both can't name the other's epoch.
+    // Neither may name the other's epoch.
     let wrong = world.write(1, &tag("v2"), Some(&names(Some(3), 1, true)), &[]);
     assert_eq!(world.void(&wrong), Some(VoidReason::NotHome));
 }
@@ -80,7 +80,7 @@ fn two_homes_of_one_epoch_both_count_and_the_conflict_is_the_projects() {
 #[test]
 fn a_mode_switched_against_a_concurrent_push() {
     let (mut world, made) = World::with_project(TagMode::Converge);
-    // Written under what the author knows to come; the project's record is not here yet.
+    // Written under an epoch whose project record has not arrived yet.
     let early = world.write(1, &tag("v1"), Some(&names(Some(1), 1, true)), &[]);
     assert_eq!(world.void(&early), Some(VoidReason::Epoch));
     let old = world.write(2, &tag("v1"), Some(&names(Some(2), 0, false)), &[]);
@@ -140,7 +140,7 @@ fn a_manifest_deleted_against_a_push_of_an_index_that_names_it() {
     let through_index = alive[&digest(1)];
     assert_eq!((through_index.own, through_index.described), (false, Some(child)));
     assert!(alive[&digest(2)].own);
-    // The index goes: so does what only it held.
+    // Deleting the index also removes the manifests that only it kept alive.
     let prev = world.view.resolve(&manifest(2));
     world.write(1, &manifest(2), None, &prev);
     assert!(world.view.alive(&world.set, &scope(), &repository()).is_empty());
@@ -213,7 +213,7 @@ fn a_project_made_again_and_one_made_twice() {
     let named = world.view.named(&library());
     assert_eq!(named.meant(), Some(scopes[1]), "the one made first");
     assert_eq!((named.open.len(), named.closed), (2, vec![scope()]));
-    // Another's name in a scope is no name.
+    // A name that the scope does not bind is invalid.
     let other = project_of("other".parse().unwrap(), NONCE, ProjectLife::Open(open(TagMode::Converge, 0)));
     let id = world.write(1, &Topic::project(scope()), Some(&other), &[]);
     assert_eq!(world.void(&id), Some(VoidReason::Scope));
@@ -259,7 +259,7 @@ fn what_a_compromised_author_covered_comes_back_and_what_is_endorsed_returns() {
     assert_eq!(world.of(&tag("v1")).voids, 2);
     world.compromise(2, &[good]);
     assert_eq!((world.live(&tag("v1")), world.of(&tag("v1")).heads), (Some(good), 1));
-    // Who followed the bad one covers, through it, what it had covered.
+    // A version that follows the void one also covers what that one covered.
     let next = world.write(1, &tag("v1"), Some(&names(Some(4), 0, false)), &[bad]);
     assert_eq!((world.live(&tag("v1")), world.of(&tag("v1")).heads), (Some(next), 1));
 }
@@ -293,7 +293,7 @@ fn two_things_said_at_one_place_are_taken_alike_whichever_comes_first() {
     };
     assert_eq!(heard([0, 1], false), heard([1, 0], false));
     assert_eq!(heard([0, 1], false).1, 2, "and it shows");
-    // Each believes for ever what it heard first where a place has one record.
+    // With one record per position, each site would keep the first it received forever.
     assert_ne!(heard([0, 1], true).0, heard([1, 0], true).0);
 }
 
@@ -302,7 +302,7 @@ fn what_a_captured_node_wrote_stands_until_it_is_judged_again() {
     let (mut world, _) = World::with_project(TagMode::Converge);
     let good = world.write(1, &tag("v1"), Some(&names(Some(1), 0, false)), &[]);
     let bad = world.write(2, &tag("v1"), Some(&names(Some(2), 0, false)), &[good]);
-    // The verdict comes after what it is about. Were each record judged once, as it comes, that would be too late.
+    // The revocation arrives after the record it voids. Evaluating each record only on arrival would miss it.
     world.judge.compromised.insert(node(2).key(), BTreeSet::new());
     assert_eq!(world.live(&tag("v1")), Some(bad));
     world.compromise(2, &[]);
@@ -334,7 +334,7 @@ fn a_grant_judged_anew_is_all_its_node_wrote() {
     assert_eq!((world.void(&tagged), changed.topics), (None, [tag("v1")].into()));
 }
 
-/// Counts what is read of a set.
+/// A record set that counts reads.
 struct Counted<'a> {
     set: &'a RecordSet,
     read: Cell<u64>,
