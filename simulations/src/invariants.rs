@@ -1,8 +1,8 @@
-//! What may never happen.
+//! The invariants of a simulation.
 //!
-//! Each invariant is a sentence. They are checked after every event against a model that is built from the event log
-//! alone, so that no bug of the world can hide itself from them. Each is shown able to fail: by a made-up log in the
-//! tests here, and those of the disk and of sites by scenarios with a wrong protocol as well.
+//! They are checked after every event against a model built from the event log alone, so a bug in the world cannot hide
+//! from them. Each is shown able to fail by a synthetic log in the tests here, and those of the disk and of sites also
+//! by scenarios with a wrong protocol.
 
 mod sites;
 
@@ -16,49 +16,50 @@ use self::sites::Sites;
 use crate::event_log::{Entry, Event};
 use crate::network::{CopyId, Link, NodeId};
 
-/// A sentence that holds in every run.
+/// A property that holds in every run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Invariant {
     /// Durability: an acknowledged object is found after any crash that follows.
     #[serde(rename = "what was acknowledged is there after a crash")]
     WhatWasAcknowledgedIsThereAfterACrash,
-    /// Integrity: whatever survives, the bytes under a name are those the name was made from.
+    /// Integrity: the bytes stored under a name are always those that the name was derived from.
     #[serde(rename = "a name never holds other bytes")]
     ANameNeverHoldsOtherBytes,
-    /// The network may double a message, but each copy arrives at most once, and only where it was sent.
+    /// The network may duplicate a message, but each copy arrives at most once, and only at its destination.
     #[serde(rename = "a copy is delivered at most once and only if it was sent")]
     ACopyIsDeliveredAtMostOnce,
     /// A cut link carries nothing: neither new messages nor those that were on it.
     #[serde(rename = "nothing crosses a cut link")]
     NothingCrossesACutLink,
-    /// Liveness: once nothing is broken any more, every question is answered soon.
+    /// Liveness: after all faults heal, every request is answered in time.
     #[serde(rename = "after healing every question is answered in time")]
     AfterHealingEveryQuestionIsAnsweredInTime,
-    /// Convergence: once nothing is broken any more, all honest sites come to hold one set.
+    /// Convergence: after all faults heal, all honest sites hold the same records.
     #[serde(rename = "every site comes to hold the same records")]
     SitesHoldTheSameRecords,
-    /// And what they make of it is the same, and the view of all records together.
+    /// All of them derive the same view, which equals the view of all records together.
     #[serde(rename = "every site comes to show the same live view")]
     SitesShowTheSameLiveView,
-    /// An acknowledged record is in the set everywhere, and live there unless another one accounts for it.
+    /// An acknowledged record is in every site's set, and live there unless another record accounts for it.
     #[serde(rename = "what was acknowledged is found at every site")]
     WhatWasAcknowledgedIsFoundAtEverySite,
     /// No conflict is settled by hiding it.
     #[serde(rename = "every conflict is shown at every site")]
     EveryConflictIsShownAtEverySite,
-    /// The view a site keeps, record by record, is the one computed from scratch.
+    /// A site's incrementally updated view equals the one computed from scratch.
     #[serde(rename = "the kept view is the view of all records")]
     TheKeptViewIsTheViewOfAllRecords,
-    /// Durability of records: what a site acknowledged it finds again after any crash.
+    /// Durability of records: a record that a site acknowledged survives any crash of that site.
     #[serde(rename = "what a site acknowledged survives its crash")]
     WhatASiteAcknowledgedSurvivesItsCrash,
-    /// No honest site lets others see two records at one place of one life; one set back alive can't know, and is let off.
+    /// No honest site publishes two records at one position of one incarnation. A site reverted while running cannot
+    /// know, and is exempt.
     #[serde(rename = "no site uses one place twice")]
     NoSiteUsesOnePlaceTwice,
-    /// In the end no honest site goes on in a life of which others hold more, or something else.
+    /// In the end no honest site continues an incarnation of which others hold more or different records.
     #[serde(rename = "whoever was set back begins a new life")]
     WhoeverWasSetBackBeginsANewLife,
-    /// What an honest site sends is always a record, and always in order.
+    /// An honest site sends only valid records, and always in order.
     #[serde(rename = "no honest site is accused")]
     NoHonestSiteIsAccused,
     /// The log is in order of time.
@@ -67,7 +68,7 @@ pub enum Invariant {
 }
 
 impl Invariant {
-    /// Those that are about sites of a mesh.
+    /// The invariants about the sites of a mesh.
     pub const OF_SITES: [Self; 9] = [
         Self::SitesHoldTheSameRecords,
         Self::SitesShowTheSameLiveView,
@@ -106,9 +107,9 @@ impl fmt::Display for Invariant {
 /// An invariant that did not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which.
+    /// The violated invariant.
     pub invariant: Invariant,
-    /// What happened instead.
+    /// A description of the violation.
     pub detail: String,
 }
 
@@ -121,7 +122,7 @@ impl fmt::Display for Violation {
 #[derive(Clone, Copy, Debug)]
 struct Flight {
     link: Link,
-    /// How often the link had been cut when the copy was sent.
+    /// The link's number of cuts when the copy was sent.
     cuts: u64,
     delivered: bool,
 }
@@ -136,13 +137,13 @@ pub struct Invariants {
     cut: BTreeSet<Link>,
     cuts: BTreeMap<Link, u64>,
     healed_us: Option<u64>,
-    /// Open questions and when they were asked.
+    /// Unanswered requests and their times.
     open: BTreeMap<(NodeId, u64), u64>,
     sites: Sites,
 }
 
 impl Invariants {
-    /// Nothing has happened yet; a question is answered in time within `answer_within` of healing and of being asked.
+    /// Creates an empty model. A request must be answered within `answer_within` of healing and of being sent.
     #[must_use]
     pub const fn new(answer_within: Duration) -> Self {
         Self {
@@ -158,7 +159,7 @@ impl Invariants {
         }
     }
 
-    /// Takes the next event of the log.
+    /// Checks the next event of the log.
     ///
     /// # Errors
     /// The invariant that it breaks.
@@ -286,7 +287,7 @@ mod tests {
     const NODE: NodeId = NodeId(0);
     const LINK: Link = Link { from: NODE, to: NodeId(1) };
 
-    /// What a log breaks, one event per millisecond.
+    /// Returns the invariant that a log breaks, at one event per millisecond.
     pub(super) fn broken_by(events: Vec<Event>) -> Option<Invariant> {
         let mut invariants = Invariants::new(Duration::from_millis(3));
         events.into_iter().enumerate().find_map(|(at, event)| {

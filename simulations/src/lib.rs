@@ -1,9 +1,8 @@
-//! A seeded world in which Portolan is broken on purpose.
+//! Deterministic simulation of Portolan with fault injection.
 //!
-//! Everything a node takes from the outside through `protocol::seam` has a simulated twin here: time ([`SimClock`]),
-//! randomness ([`SimEntropy`]) and the disk ([`SimDisk`]); beside them stands a network of messages. The twins can be
-//! used alone, as the storage tests do, or live in a [`World`], where one seed decides everything that happens and a run
-//! that fails is had again from its number.
+//! Every trait of `protocol::seam` has a simulated implementation here: time ([`SimClock`]), randomness
+//! ([`SimEntropy`]) and the disk ([`SimDisk`]). There is also a network of messages. They can be used alone, as in the
+//! storage tests, or in a [`World`], where one seed determines the whole run and reproduces a failure.
 
 pub mod clock;
 pub mod disk;

@@ -1,8 +1,7 @@
-//! What runs in the world's network: a machine that is told what happened and answers with what to do.
+//! The state machines on the world's network, which receive events and return effects.
 //!
-//! A machine owns its state and nothing else: time is told to it, sending and waiting are effects that the world
-//! carries out, so that a run depends on the seed alone. The world does not crash machines
-//! yet: their state lasts as long as the world.
+//! A machine owns only its state. It is given the time, and the world carries out its sends and timers, so a run
+//! depends on the seed alone. The world does not crash machines yet: their state lasts as long as the world.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use std::time::Duration;
 use crate::event_log::Event;
 use crate::network::NodeId;
 
-/// Something for the world to do.
+/// An action for the world to carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Send a message; it may never arrive.
@@ -22,20 +21,20 @@ pub enum Effect {
     },
     /// Call [`Machine::on_timer`] after this time.
     Wake {
-        /// How long.
+        /// The delay.
         after: Duration,
-        /// Given back as it is.
+        /// Passed back unchanged.
         token: u64,
     },
-    /// Write to the event log: what the invariants look at.
+    /// Write to the event log, which the invariants check.
     Log(Event),
 }
 
 /// A participant.
 pub trait Machine: Debug {
-    /// A message arrived.
+    /// Handles a message.
     fn on_message(&mut self, now: Duration, from: NodeId, bytes: &[u8]) -> Vec<Effect>;
 
-    /// A timer ended. The world calls this once with token 0 to begin with.
+    /// Handles an expired timer. The world calls this once with token 0 at the start.
     fn on_timer(&mut self, now: Duration, token: u64) -> Vec<Effect>;
 }

@@ -1,11 +1,11 @@
 //! A network of messages in virtual time.
 //!
-//! Every ordered pair of nodes is a link of its own, with its own generator: what happens on one link does not shift
-//! what the seed decides on another. A message is queued at the sender (bandwidth, bound), travels (delay, jitter,
-//! reordering), may be lost or doubled, and arrives by time and then by order of sending. A *cut* loses all that is on
-//! the link and all that is sent until it heals; a *clog* holds everything back and lets it go in order afterwards.
+//! Every ordered pair of nodes is a link with its own generator, so events on one link do not shift the random draws of
+//! another. A message is queued at the sender (bandwidth, queue limit), travels (delay, jitter, reordering), may be
+//! lost or duplicated, and arrives in order of time and then of sending. A *cut* drops everything in flight and
+//! everything sent until it heals. A *clog* holds everything back and releases it in order.
 //!
-//! The world owns the network and tells it the time. Messages in flight are lost with the process, like any others.
+//! The world owns the network and gives it the time. Messages in flight are lost with the process.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -27,17 +27,17 @@ pub struct Link {
     pub to: NodeId,
 }
 
-/// One copy of a message; a message that is doubled on the way has two.
+/// One copy of a message. A duplicated message has two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct CopyId(pub u64);
 
-/// How good a link is.
+/// The delay, bandwidth and fault rates of a link.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LinkQuality {
-    /// Time a message always takes.
+    /// The minimum delay of a message.
     pub delay_ms: u64,
-    /// Time it may take on top.
+    /// The maximum additional delay.
     pub jitter_ms: u64,
     /// Share of messages that are lost.
     pub loss: f64,
@@ -45,7 +45,7 @@ pub struct LinkQuality {
     pub duplicate: f64,
     /// Share of messages that may be overtaken by later ones.
     pub reorder: f64,
-    /// Bytes per second; without it, sending takes no time.
+    /// Bytes per second. With `None`, sending takes no time.
     pub bandwidth: Option<u64>,
     /// Bytes that may wait to be sent, or be held by a clog; more are lost.
     pub queue_bytes: u64,
@@ -66,43 +66,43 @@ impl Default for LinkQuality {
 }
 
 impl LinkQuality {
-    /// The same distance and bandwidth without anything going wrong.
+    /// Returns the same delay and bandwidth without faults.
     #[must_use]
     pub fn faultless(&self) -> Self {
         Self { loss: 0.0, duplicate: 0.0, reorder: 0.0, ..self.clone() }
     }
 }
 
-/// Why a copy never arrives.
+/// The reason for which a copy is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Loss {
     /// The link is cut.
     Cut,
-    /// Bad luck.
+    /// Random loss.
     Chance,
-    /// More is waiting than the link may hold.
+    /// The link's queue is full.
     QueueFull,
 }
 
-/// A copy at its destination, or at the end of its way.
+/// A copy that has reached the end of its link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrival {
-    /// Which one.
+    /// The id of the copy.
     pub copy: CopyId,
-    /// Where it went.
+    /// The link that it travelled.
     pub link: Link,
-    /// What it carries.
+    /// The payload.
     pub bytes: Vec<u8>,
 }
 
-/// What became of a copy whose time had come.
+/// The outcome for a copy that is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Passage {
-    /// It is there.
+    /// It is delivered.
     Delivered(Arrival),
     /// It is held by a clog.
     Held,
-    /// The clog holds too much already.
+    /// It is lost because the clog is full.
     Lost(Link, CopyId),
 }
 
@@ -112,13 +112,13 @@ struct LinkState {
     cut: bool,
     clogged: bool,
     held: VecDeque<Arrival>,
-    /// When the last byte that waits will have been sent.
+    /// The time at which the queue will be empty.
     busy_until: Duration,
-    /// When the last message that keeps order arrives.
+    /// The arrival time of the last in-order message.
     last_arrival: Duration,
 }
 
-/// The links and what flies over them.
+/// The links and the messages in flight.
 #[derive(Debug)]
 pub struct SimNetwork {
     rng: Rng,
@@ -137,7 +137,7 @@ impl SimNetwork {
         Self { rng, quality, links: BTreeMap::new(), flying: BTreeMap::new(), next_copy: 0, next_place: 0 }
     }
 
-    /// Sends a message; the copies that fly, or why none does.
+    /// Sends a message and returns the copies in flight.
     ///
     /// # Errors
     /// The reason for which it is lost at once.
@@ -189,13 +189,13 @@ impl SimNetwork {
         Ok(copies)
     }
 
-    /// When the next copy arrives somewhere.
+    /// The time of the next arrival.
     #[must_use]
     pub fn next_arrival(&self) -> Option<Duration> {
         self.flying.first_key_value().map(|(&(at, _), _)| at)
     }
 
-    /// Takes the next copy whose time has come.
+    /// Takes the next copy that is due.
     pub fn pass(&mut self, now: Duration) -> Option<Passage> {
         let first = self.flying.first_entry()?;
         if first.key().0 > now {
@@ -230,17 +230,17 @@ impl SimNetwork {
         lost
     }
 
-    /// Joins a link again.
+    /// Restores a cut link.
     pub fn heal(&mut self, link: Link) {
         self.link(link).cut = false;
     }
 
-    /// Holds back what arrives over a link.
+    /// Holds back the messages that arrive over a link.
     pub fn clog(&mut self, link: Link) {
         self.link(link).clogged = true;
     }
 
-    /// Lets go, in order, of what a clog held.
+    /// Releases the messages of a clogged link in order.
     pub fn unclog(&mut self, now: Duration, link: Link) {
         let state = self.link(link);
         state.clogged = false;
@@ -250,7 +250,7 @@ impl SimNetwork {
         }
     }
 
-    /// Changes the quality of all links; what flies already is not touched.
+    /// Changes the quality of all links. Messages in flight are unaffected.
     pub fn set_quality(&mut self, quality: LinkQuality) {
         self.quality = quality;
     }

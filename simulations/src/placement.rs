@@ -15,7 +15,7 @@ const REGIONS: usize = 10;
 const POLICIES_EACH: usize = 5;
 const IMAGES_EACH: usize = 20;
 
-/// How large an estate is. A project has five policies, and a repository twenty images.
+/// The size of an estate. A project has five policies, and a repository twenty images.
 #[derive(Clone, Copy, Debug)]
 pub struct EstateSize {
     /// Sites, in ten regions.
@@ -45,7 +45,7 @@ pub struct Estate {
     rng: Rng,
 }
 
-/// What was counted during the churn.
+/// The counters of a churn run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ChurnCounts {
     /// Plans of single sites that were compared with the plan of the whole mesh.
@@ -129,7 +129,7 @@ impl Estate {
         self.sites.push(PlacedSite { key, name: format!("site-{}", self.rng.next_u64()), labels, absent: false });
     }
 
-    /// What the site with this index computes for itself, from nothing but the parsed policies.
+    /// Returns the plan that this site computes for itself from the parsed policies alone.
     #[must_use]
     pub fn plan_of(&self, site: usize) -> BTreeSet<Digest> {
         let mut wanted = BTreeSet::new();

@@ -1,6 +1,6 @@
-//! What is said about a run, or about all runs of a scenario.
+//! Reports on one run, or on all runs of a scenario.
 //!
-//! Plain values, made when a run is over; a failing one says how to have it again.
+//! They are plain values, made after a run. A failing one says how to reproduce it.
 
 use std::fmt;
 use std::io;
@@ -17,13 +17,13 @@ pub struct Report {
     pub scenario: String,
     /// The seed.
     pub seed: u64,
-    /// How many events it had.
+    /// The number of events.
     pub events: usize,
     /// The hash of its event log.
     pub hash: String,
-    /// How far the clock went.
+    /// The elapsed virtual time.
     pub virtual_time: Duration,
-    /// What did not hold.
+    /// The violated invariant, if any.
     pub violation: Option<Violation>,
 }
 
@@ -38,7 +38,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// How many failing runs a verdict shows: one is mended at a time.
+/// The most failing runs that a verdict shows, since they are fixed one at a time.
 const SHOWN: usize = 5;
 
 /// All runs of one scenario.
@@ -66,19 +66,19 @@ impl Verdict {
         Ok(verdict)
     }
 
-    /// Runs in which something did not hold that the scenario does not mean to break.
+    /// Runs that violated an invariant which the scenario does not mean to break.
     pub fn failures(&self) -> impl Iterator<Item = &Report> {
         let meant =
             |report: &&Report| report.violation.as_ref().is_some_and(|v| self.scenario.breaks.contains(&v.invariant));
         self.violations.iter().filter(move |report| !meant(report))
     }
 
-    /// Invariants the scenario means to break and no run broke: with the safeguard left out they can't be shown to fail.
+    /// Invariants that the scenario means to break but no run broke, so they are not shown able to fail.
     pub fn unbroken(&self) -> impl Iterator<Item = Invariant> {
         self.scenario.breaks.iter().copied().filter(|&invariant| self.count(invariant) == 0)
     }
 
-    /// Whether every run held, or only what the scenario means to break did not, each at least once.
+    /// Whether the runs broke only the invariants that the scenario means to break, each at least once.
     #[must_use]
     pub fn is_good(&self) -> bool {
         self.failures().next().is_none() && self.unbroken().next().is_none()

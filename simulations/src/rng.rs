@@ -1,9 +1,8 @@
-//! The seed: where every decision of a simulated world comes from.
+//! The seeded generator behind every decision of a simulated world.
 //!
-//! A generator is a key and a position. A fork depends on the key and on a label alone, never on the position, so one
-//! more draw in the network does not shift what the disk draws: a seed that failed yesterday still says the same about
-//! the parts that did not change. Whoever forks owns the fork. Nothing here is secret and nothing survives the process;
-//! the seed is enough to have it all again.
+//! A generator is a key and a position. A fork depends only on the key and a label, never on the position. An extra
+//! draw in the network therefore does not shift the disk's draws, and a seed stays meaningful for the parts that did
+//! not change. Nothing here is secret or persisted: the seed reproduces it all.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -31,7 +30,8 @@ impl Rng {
         Self::from_key(blake3::derive_key("portolan simulations seed", &seed.to_le_bytes()))
     }
 
-    /// A generator of its own for `label`. Two forks with one label are the same, however much was drawn in between.
+    /// Returns an independent generator for `label`. Forks with the same label are equal, regardless of draws in
+    /// between.
     #[must_use]
     pub fn fork(&self, label: &str) -> Self {
         Self::from_key(*blake3::keyed_hash(&self.key, label.as_bytes()).as_bytes())
@@ -104,12 +104,12 @@ impl Rng {
     }
 }
 
-/// A generator behind the seam through which Portolan asks for unpredictable bytes.
+/// An `Entropy` source backed by a seeded generator.
 #[derive(Debug)]
 pub struct SimEntropy(Mutex<Rng>);
 
 impl SimEntropy {
-    /// Bytes that `rng` decides.
+    /// Creates a source that draws from `rng`.
     #[must_use]
     pub const fn new(rng: Rng) -> Self {
         Self(Mutex::new(rng))

@@ -1,7 +1,7 @@
-//! What a run is like: how many nodes, what they do, what breaks.
+//! The configuration of a run: nodes, workload and faults.
 //!
-//! A scenario is a TOML file in `scenarios/`; a key it does not know is refused, so that a misspelt fault can't pass as
-//! a run without faults. Scenarios are read once and never written.
+//! A scenario is a TOML file in `scenarios/`. Unknown keys are rejected, so that a misspelt fault can't pass as a run
+//! without faults.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -44,39 +44,39 @@ const BUILT_IN: [(&str, &str); 26] = [
     ("swizzle-clog", include_str!("../scenarios/swizzle-clog.toml")),
 ];
 
-/// A kind of run; the seed makes it a run.
+/// The configuration of a run, without its seed.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// The file's name without its ending; what `sim replay` is told.
+    /// The file name without its extension, as passed to `sim replay`.
     #[serde(skip)]
     pub name: String,
-    /// What it shows, in a sentence.
+    /// A one-sentence description.
     pub about: String,
     /// Invariants that runs have to break, each in some seed, for a scenario that leaves something out on purpose.
     #[serde(default)]
     pub breaks: BTreeSet<Invariant>,
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: u32,
-    /// How long things go wrong.
+    /// The duration of the phase with faults.
     pub run_ms: u64,
-    /// How long the world goes on after everything has been healed.
+    /// The time for which the run continues after all faults heal.
     pub heal_ms: u64,
     /// The links.
     #[serde(default)]
     pub link: LinkQuality,
-    /// What breaks.
+    /// The faults to inject.
     #[serde(default)]
     pub faults: FaultPlan,
-    /// Nodes ask each other.
+    /// The request-response workload.
     pub asking: Option<AskingPlan>,
-    /// Nodes store objects.
+    /// The object storage workload.
     pub commits: Option<CommitsPlan>,
     /// Sites of a mesh write and exchange records.
     pub sites: Option<SitesPlan>,
 }
 
-/// How often what breaks, over the whole run.
+/// The number of faults of each kind over the whole run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct FaultPlan {
@@ -92,45 +92,45 @@ pub struct FaultPlan {
     pub cut_ms: u64,
     /// Rounds in which many links are clogged one by one and released in another order.
     pub swizzles: u32,
-    /// How long a round takes.
+    /// The duration of a round.
     pub swizzle_ms: u64,
     /// Wall clocks that jump.
     pub clock_jumps: u32,
-    /// How far at most, in either direction.
+    /// The largest jump, in either direction.
     pub clock_jump_ms: u64,
-    /// After how long at most a site's clock is put right; 0: only when all is healed.
+    /// The longest time until a site's clock is corrected. With 0, only when all faults heal.
     pub clock_wrong_ms: u64,
-    /// Sites that lose what is not synced.
+    /// Sites that crash and lose unsynced data.
     pub crashes: u32,
-    /// Sites that are restored from an older state, and know that they were started.
+    /// Sites that are restored from an older state, and know that they were restarted.
     pub rollbacks: u32,
-    /// Sites that are set back while they run, and notice nothing.
+    /// Sites that are reverted while running, without noticing.
     pub reverts: u32,
     /// Sites that are gone for good.
     pub deaths: u32,
-    /// Sites that are away.
+    /// Sites that go offline for a while.
     pub absences: u32,
-    /// For how long at most.
+    /// The longest absence.
     pub away_ms: u64,
     /// Sites that join late, the last ones.
     pub late: u32,
     /// Disks that are full.
     pub full_disks: u32,
-    /// For how long at most.
+    /// The longest time that a disk stays full.
     pub full_ms: u64,
-    /// Acts of the root and of authorities: sites, authorities or single grants retired, narrowed, compromised;
-    /// authorities suspended and spoken for; records endorsed; grants renewed.
+    /// Trust operations by the root and authorities: retiring, narrowing or declaring compromised a site, authority or
+    /// single grant; suspending and reinstating authorities; endorsing records; renewing grants.
     pub verdicts: u32,
-    /// Sites that send nonsense: the ones behind the authorities.
+    /// Sites that send garbage. They are numbered after the authorities.
     pub liars: u32,
-    /// Sites that answer nothing: the ones behind the liars.
+    /// Sites that never respond. They are numbered after the liars.
     pub silent: u32,
-    /// Two boxes under one key: the ones behind the silent.
+    /// Sites whose key is used by two machines. They are numbered after the silent ones.
     pub equivocators: u32,
 }
 
 impl FaultPlan {
-    /// Whether there are faults that only a node with a disk notices: without one they would pass unseen.
+    /// Whether there are faults that would go unnoticed without a node that has a disk.
     const fn need_a_store(&self) -> bool {
         self.power_cuts > 0 || self.kills > 0 || self.disk_faults > 0
     }
@@ -142,7 +142,7 @@ impl FaultPlan {
         states + places + self.misbehaving() > 0
     }
 
-    /// How many sites do wrong on purpose.
+    /// The number of sites that misbehave on purpose.
     #[must_use]
     pub const fn misbehaving(&self) -> u32 {
         self.liars + self.silent + self.equivocators
@@ -153,11 +153,11 @@ impl FaultPlan {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AskingPlan {
-    /// A new question in every interval.
+    /// The interval between new requests.
     pub every_ms: u64,
-    /// An open question is sent again after this time.
+    /// The time after which an unanswered request is retried.
     pub retry_ms: u64,
-    /// How soon a question is answered once nothing is broken.
+    /// The deadline for a response once all faults have healed.
     pub answer_within_ms: u64,
 }
 
@@ -167,9 +167,9 @@ pub struct AskingPlan {
 pub struct CommitsPlan {
     /// The longest time between two calls to the disk.
     pub step_ms: u64,
-    /// How long a node is down after a crash.
+    /// The downtime of a node after a crash.
     pub down_ms: u64,
-    /// What the store does to be safe.
+    /// The store's enabled safeguards.
     #[serde(default)]
     pub safeguards: Safeguards,
 }
@@ -180,27 +180,27 @@ pub enum ScenarioError {
     /// Neither built in nor a file that can be read.
     #[error("no scenario {name}: built in are {}", Scenario::names().join(", "))]
     Unknown {
-        /// What was asked for.
+        /// The requested name.
         name: String,
-        /// Why it is not a file either.
+        /// The error from reading it as a file.
         source: std::io::Error,
     },
     /// Not a scenario.
     #[error("scenario {name} can't be read")]
     Malformed {
-        /// Which.
+        /// The scenario's name.
         name: String,
-        /// Where and why.
+        /// The parse error.
         source: toml::de::Error,
     },
-    /// A number that makes no sense.
+    /// A number is out of range.
     #[error("scenario {name}: {key} must be {rule}")]
     OutOfRange {
-        /// Which.
+        /// The scenario's name.
         name: String,
         /// The key.
         key: &'static str,
-        /// What is allowed.
+        /// The allowed range.
         rule: &'static str,
     },
 }
@@ -212,10 +212,10 @@ impl Scenario {
         BUILT_IN.iter().map(|(name, _)| *name).collect()
     }
 
-    /// A built-in scenario by name, or one from a file by path.
+    /// Loads a built-in scenario by name, or a file by path.
     ///
     /// # Errors
-    /// When there is none, or it is not valid.
+    /// If it does not exist or is invalid.
     pub fn load(name: &str) -> Result<Self, ScenarioError> {
         if let Some((name, text)) = BUILT_IN.iter().find(|(known, _)| *known == name) {
             return Self::parse(name, text);
@@ -224,10 +224,10 @@ impl Scenario {
         Self::parse(name, &std::fs::read_to_string(Path::new(name)).map_err(unknown)?)
     }
 
-    /// Reads a scenario.
+    /// Parses a scenario.
     ///
     /// # Errors
-    /// When it is not valid; unknown keys are refused.
+    /// If it is invalid or has unknown keys.
     pub fn parse(name: &str, text: &str) -> Result<Self, ScenarioError> {
         let malformed = |source| ScenarioError::Malformed { name: name.to_owned(), source };
         let scenario = Self { name: name.to_owned(), ..toml::from_str(text).map_err(malformed)? };
@@ -235,7 +235,7 @@ impl Scenario {
         Ok(scenario)
     }
 
-    /// How soon a question must be answered.
+    /// The deadline for a response.
     #[must_use]
     pub fn answer_within(&self) -> Duration {
         self.asking.as_ref().map_or(Duration::MAX, |asking| Duration::from_millis(asking.answer_within_ms))
@@ -244,7 +244,7 @@ impl Scenario {
     fn check(&self) -> Result<(), ScenarioError> {
         let asking = self.asking.as_ref();
         let share = |share: f64| (0.0..=1.0).contains(&share);
-        // An interval of nothing would keep the world at one moment for ever.
+        // A zero interval would stop virtual time from advancing.
         let rules = [
             (self.nodes >= 1 && self.nodes <= 1000, "nodes", "from 1 to 1000"),
             (self.run_ms >= 1, "run_ms", "at least 1"),

@@ -63,7 +63,7 @@ pub struct Swarm {
     pub faults: Vec<SiteFault>,
     /// The span in which they fail, as shares of the fluid bound.
     pub fault_times: (f64, f64),
-    /// A sender has only half its rate in one of so many half seconds.
+    /// A sender has only half its rate in one out of this many half seconds.
     pub dips_every: Option<u64>,
 }
 
@@ -74,7 +74,7 @@ pub struct SwarmReport {
     pub bound: f64,
     /// The time of the median sound site and of the last, over the bound. Infinite if it did not finish.
     pub median: f64,
-    /// See `median`.
+    /// The time of the last sound site, measured as for `median`.
     pub last: f64,
     /// Copies that the origin sent.
     pub origin_copies: f64,

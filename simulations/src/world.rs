@@ -1,9 +1,8 @@
-//! The world: everything a run consists of, stepped from one event to the next.
+//! The world: all the state of a run, stepped from one event to the next.
 //!
-//! It owns the seed, the time line, the network, the disks and the nodes; nothing in it runs by itself. The next thing
-//! to happen is the earliest on the agenda or in the network, in the order in which they were put there; so a seed and a
-//! scenario decide a run completely. After every event the invariants are checked; the first that does not hold ends
-//! the run.
+//! It owns the seed, the timeline, the network, the disks and the nodes, and nothing in it runs by itself. The next
+//! event is the earliest on the agenda or in the network, with ties in insertion order, so a seed and a scenario
+//! determine a run completely. The invariants are checked after every event, and the first violation ends the run.
 
 #[cfg(test)]
 mod befalling;
@@ -30,7 +29,7 @@ use crate::workload::asking::Asker;
 use crate::workload::commits::{Progress, Store};
 use crate::workload::sites::Mesh;
 
-/// Something due at a moment.
+/// A scheduled task.
 #[derive(Clone, Debug)]
 enum Task {
     Wake { node: NodeId, token: u64 },
@@ -48,11 +47,11 @@ struct Node {
     machine: Option<Box<dyn Machine>>,
     store: Option<Store>,
     up: bool,
-    /// Counts crashes: a step planned before one is not made after it.
+    /// The number of crashes. A step scheduled before a crash is skipped after it.
     life: u64,
 }
 
-/// What a step came to.
+/// The result of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// There is more to come.
@@ -61,7 +60,7 @@ pub enum Step {
     Over,
 }
 
-/// A seed and a scenario, come to life.
+/// A run of a scenario with one seed.
 #[derive(Debug)]
 pub struct World {
     scenario: Scenario,
@@ -79,10 +78,10 @@ pub struct World {
 }
 
 impl World {
-    /// Sets the world up; nothing has happened yet.
+    /// Creates the world before its first event.
     ///
     /// # Errors
-    /// When a store can't be made, which no scenario can cause.
+    /// If a store can't be created, which no scenario can cause.
     pub fn new(scenario: Scenario, seed: u64) -> io::Result<Self> {
         let rng = Rng::from_seed(seed);
         let mut world = Self {
@@ -124,11 +123,11 @@ impl World {
         self.report()
     }
 
-    /// Makes the next thing happen.
+    /// Processes the next event.
     pub fn step(&mut self) -> Step {
         let planned = self.agenda.first_key_value().map(|(&(at, _), _)| at);
         let arriving = self.network.next_arrival();
-        // What arrives at the same moment comes first: either order would do, but it must be one.
+        // Arrivals win ties. Either order would do, but it must be fixed.
         if let Some(at) = arriving.filter(|&at| planned.is_none_or(|planned| at <= planned)) {
             self.clock.advance_to(at);
             match self.network.pass(at) {
@@ -145,13 +144,13 @@ impl World {
         if self.over { Step::Over } else { Step::More }
     }
 
-    /// What happened so far.
+    /// The event log so far.
     #[must_use]
     pub const fn log(&self) -> &EventLog {
         &self.log
     }
 
-    /// The run so far, summed up.
+    /// Summarizes the run so far.
     #[must_use]
     pub fn report(&self) -> Report {
         Report {
@@ -264,7 +263,7 @@ impl World {
             Err(error) => {
                 let name = store.name();
                 self.note(Event::Refused { node: id, name, error: error.to_string() });
-                // A store that met an error trusts nothing it has in memory: it starts again through recovery.
+                // After an error a store distrusts its memory, and restarts through recovery.
                 self.go_down(id, false);
             }
         }
@@ -298,13 +297,13 @@ impl World {
             Err(error) => {
                 let name = store.name();
                 self.note(Event::Refused { node: id, name, error: error.to_string() });
-                // Only an armed fault fails a recovery, and it strikes once.
+                // Only an injected fault fails a recovery, and it fires once.
                 self.plan_in(Duration::from_millis(1), Task::Recover { node: id, disk });
             }
         }
     }
 
-    // What breaks.
+    // Faults.
 
     fn mishap(&mut self, mishap: Mishap) {
         let effects = self.mesh.as_mut().map(|mesh| mesh.befall(mishap));
@@ -345,7 +344,7 @@ impl World {
                     self.note(Event::ClockJumped { node, wall_ms });
                 }
             }
-            // What befalls sites alone.
+            // Faults that affect only sites.
             Mishap::PutRight(_)
             | Mishap::Crash(_)
             | Mishap::RollBack(_)
@@ -360,8 +359,8 @@ impl World {
         }
     }
 
-    /// Ends everything that is broken, and what was planned to break later, and cuts the power once more everywhere:
-    /// what a node promised up to now must have been kept.
+    /// Heals all faults, cancels the scheduled ones, and cuts the power once more everywhere: every write acknowledged
+    /// so far must survive.
     fn heal_all(&mut self) {
         self.agenda.retain(|_, task| !matches!(task, Task::Mishap(_)));
         let ids: Vec<NodeId> = self.nodes.keys().copied().collect();

@@ -1,5 +1,5 @@
-//! What a client of a registry does, on one kept connection. Owns the connection; files served by nginx are fetched by
-//! the same calls, and written to its directory.
+//! A registry client on one persistent connection. For nginx, the same calls fetch files and write them to its
+//! directory.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -12,7 +12,7 @@ use crate::http::{Connection, Head};
 use crate::server::{REPOSITORY, Server};
 use crate::token::path_of;
 
-/// How a blob is pushed.
+/// The request sequence of a blob push.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PushStyle {
     /// POST, PATCH with the bytes, PUT with the digest: what docker, containerd and skopeo do.
@@ -33,7 +33,7 @@ impl<'s> Client<'s> {
         Ok(Self { server, connection: Connection::open_with(server.addr, &server.trust)? })
     }
 
-    /// Fetches a blob and discards it; with `until`, leaves off then. Answers the bytes that arrived.
+    /// Fetches a blob and discards it, stopping early at `until`. Returns the number of bytes received.
     pub(crate) fn pull_blob(&mut self, blob: &Blob, until: Option<Instant>) -> io::Result<u64> {
         let target = self.server.blob_target(&blob.digest);
         let head = self.request("GET", &target, &[], &[], 200)?;
@@ -43,7 +43,7 @@ impl<'s> Client<'s> {
         self.connection.discard(&head, until)
     }
 
-    /// Fetches a manifest and discards it. Answers its length.
+    /// Fetches a manifest and discards it. Returns its length.
     pub(crate) fn pull_manifest(&mut self, reference: &str) -> io::Result<u64> {
         let target = self.server.manifest_target(reference);
         let head = self.request("GET", &target, &[("Accept", MANIFEST)], &[], 200)?;
@@ -69,8 +69,8 @@ impl<'s> Client<'s> {
         self.connection.discard(&head, None).map(drop)
     }
 
-    /// Puts a manifest under `reference` and the tags beside it, which go into the query (`?tag=`). Answers how many
-    /// of those the server says it set.
+    /// Puts a manifest under `reference`, with further tags in the query (`?tag=`). Returns how many of those the
+    /// server reports as set.
     pub(crate) fn push_manifest(&mut self, manifest: &[u8], reference: &str, tags: &[String]) -> io::Result<usize> {
         let mut target = self.server.manifest_target(reference);
         if !self.server.is_registry() {
@@ -101,12 +101,12 @@ impl<'s> Client<'s> {
         }
     }
 
-    /// A request as it stands, without the token of the server; the answer's body is discarded.
+    /// Sends a request unchanged, without the server's token, and discards the response body.
     pub(crate) fn ask(&mut self, method: &str, target: &str, headers: &[(&str, &str)], body: &[u8]) -> io::Result<()> {
         self.ask_in_vain(method, target, headers, body, |status| status / 100 == 2)
     }
 
-    /// The same, for an answer that need not be a success.
+    /// The same, for a response that need not be a success.
     pub(crate) fn ask_in_vain(
         &mut self,
         method: &str,
@@ -117,7 +117,7 @@ impl<'s> Client<'s> {
     ) -> io::Result<()> {
         let parts: &[&[u8]] = if body.is_empty() { &[] } else { &[body] };
         let head = self.connection.request(method, target, headers, parts)?;
-        // The answer to HEAD has the length of what it does not bring.
+        // A response to HEAD has a length but no body.
         if wanted(head.status) {
             return if method == "HEAD" { Ok(()) } else { self.connection.discard(&head, None).map(drop) };
         }
@@ -126,7 +126,7 @@ impl<'s> Client<'s> {
         Err(io::Error::other(format!("{method} {target}: status {}: {said}", head.status)))
     }
 
-    /// A step of an upload: 202, and where to go on.
+    /// Sends a step of an upload, expects 202, and returns the next location.
     fn accepted(&mut self, method: &str, target: &str, headers: &[(&str, &str)], body: &[&[u8]]) -> io::Result<String> {
         let head = self.request(method, target, headers, body, 202)?;
         self.connection.discard(&head, None)?;

@@ -1,5 +1,5 @@
-//! Rounds in which the contestants take turns (A B C, A B C, …), so that what else the machine does falls on all of
-//! them alike. A [`Field`] owns the running servers of one stage; a [`Series`] the samples of one of them.
+//! Rounds in which the contestants take turns (A B C, A B C, …), so that background load affects all alike. A [`Field`]
+//! owns the running servers of one stage, and a [`Series`] the samples of one of them.
 
 use std::io;
 
@@ -11,11 +11,11 @@ pub(crate) struct Field(Vec<(Contestant, Result<Server, String>)>);
 
 /// The samples of one contestant for one measurement, one a round.
 pub(crate) struct Series {
-    /// Whose.
+    /// The contestant.
     pub(crate) who: Contestant,
     /// In the order of the rounds.
     pub(crate) samples: Vec<Sample>,
-    /// Why there are fewer samples than rounds.
+    /// The failure that ended the series early.
     pub(crate) failure: Option<String>,
 }
 
@@ -58,7 +58,8 @@ impl Field {
         }
     }
 
-    /// Measures `rounds` rounds of those contestants that `measured` lets through. One that fails is not asked again.
+    /// Measures `rounds` rounds of the contestants that `measured` selects. A contestant that fails is skipped from
+    /// then on.
     pub(crate) fn rounds(
         &self,
         rounds: usize,
@@ -88,7 +89,7 @@ impl Field {
         all
     }
 
-    /// Ends the servers and removes what they stored.
+    /// Stops the servers and removes their data.
     pub(crate) fn remove(self) -> io::Result<()> {
         self.0.into_iter().filter_map(|(_, entry)| entry.ok()).try_for_each(Server::remove)
     }
@@ -106,8 +107,8 @@ impl Series {
         Spread::of(self.samples.iter().map(measure))
     }
 
-    /// The spread of a measure divided by that of `other`, round by round: what disturbs a round disturbs both of its
-    /// halves. `None` when either failed.
+    /// The spread of a measure divided by that of `other`, round by round, since noise in a round affects both. `None`
+    /// if either failed.
     pub(crate) fn over(&self, other: &Self, measure: impl Fn(&Sample) -> f64) -> Option<Spread> {
         if self.failure.is_some() || other.failure.is_some() {
             return None;
@@ -142,7 +143,7 @@ pub(crate) fn ratio(
 }
 
 impl Spread {
-    /// Of the values that are numbers; `None` when there is none.
+    /// Returns the spread of the finite values, or `None` if there are none.
     pub(crate) fn of(values: impl Iterator<Item = f64>) -> Option<Self> {
         let mut sorted: Vec<f64> = values.filter(|value| value.is_finite()).collect();
         sorted.sort_unstable_by(f64::total_cmp);

@@ -1,6 +1,6 @@
-//! What is pushed and pulled: pseudo-random bytes from a seed, so that nothing on the way can compress them or find
-//! holes in them. A [`Source`] owns its long common part; the blobs made from it share that part and differ in their
-//! last bytes, so a run makes hundreds of distinct large blobs while it generates and hashes the bytes once.
+//! Benchmark data: seeded pseudo-random bytes, which can't be compressed or stored sparsely. The blobs of a [`Source`]
+//! share its long prefix and differ in their last bytes, so a run makes hundreds of distinct large blobs but generates
+//! and hashes the prefix once.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use serde_json::json;
 
 /// Media type of the manifests pushed.
 pub(crate) const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
-/// Bytes at the end of each blob that are its own.
+/// The number of unique bytes at the end of each blob.
 const TAIL: usize = 16;
 
 /// Distinct blobs of one length.
@@ -20,12 +20,12 @@ pub(crate) struct Source {
     seed: u64,
 }
 
-/// One blob: the part shared with its siblings, then its own end.
+/// A blob: the shared prefix, then a unique tail.
 #[derive(Clone)]
 pub(crate) struct Blob {
     base: Arc<[u8]>,
     tail: Vec<u8>,
-    /// Its name.
+    /// Its digest.
     pub(crate) digest: Digest,
 }
 
@@ -83,7 +83,7 @@ impl Blob {
             && in_tail.is_some_and(|tail| tail.starts_with(back))
     }
 
-    /// How many bytes.
+    /// The length in bytes.
     pub(crate) fn len(&self) -> u64 {
         (self.base.len() + self.tail.len()) as u64
     }

@@ -21,7 +21,7 @@ use crate::report::{Report, Unit};
 use crate::server::Contestant::{Portolan, Registry, ZotUnsynced};
 use crate::server::{Ground, PASSWORD, Server};
 
-/// What the image is called in its archive.
+/// The name of the image in its archive.
 const LOADED: &str = "bench.test/loaded:1";
 
 /// A round of one engine at one server: the push and the pull.

@@ -1,5 +1,5 @@
-//! What a node takes: anonymous memory, the time to start, the size of the binary. Each figure is taken on a process
-//! that has done nothing else; Portolan and, for comparison, docker-registry one after the other.
+//! The footprint of a node: anonymous memory, start time and binary size. Each figure is taken on a fresh process, for
+//! Portolan and then, as a comparison, docker-registry.
 
 use std::fs;
 use std::io;
@@ -18,9 +18,9 @@ use crate::report::{Bar, Report};
 use crate::server::Contestant::{self, Portolan, Registry};
 use crate::server::{Ground, Server};
 
-/// Pulls, and pushes, at once in the memory row.
+/// The number of concurrent pulls, and of pushes, in the memory row.
 pub(crate) const AT_ONCE: usize = 64;
-/// How long a node is left alone before it counts as idle.
+/// The time without requests after which a node counts as idle.
 const IDLE: Duration = Duration::from_secs(3);
 /// Clients that make the tags.
 const TAGGERS: usize = 16;
@@ -86,7 +86,7 @@ fn idle(server: Server) -> io::Result<(Server, Sample)> {
     Ok((server, sample))
 }
 
-/// The blob is pushed to one process and pulled from the next, so that the pushing leaves nothing in what is weighed.
+/// Pushes the blob to one process and pulls it from the next, so that the push does not affect the memory measured.
 fn pull_at_once(ground: &Ground, server: Server, blob: &Blob) -> io::Result<(Server, Sample)> {
     fill(&server, std::slice::from_ref(blob))?;
     server.settle()?;
@@ -101,7 +101,7 @@ fn pull_at_once(ground: &Ground, server: Server, blob: &Blob) -> io::Result<(Ser
     Ok((server, sample))
 }
 
-/// Start to ready of a node that holds many tags: after it was ended, and after it was killed.
+/// Measures the start time of a node with many tags, after a clean stop and after a kill.
 fn start(ground: &Ground, plan: &Plan) -> io::Result<(Option<Spread>, Option<Spread>)> {
     let mut server = Server::start(ground, "start", Portolan)?;
     tag(&server, plan.tags)?;
@@ -110,7 +110,7 @@ fn start(ground: &Ground, plan: &Plan) -> io::Result<(Option<Spread>, Option<Spr
         for (signal, times) in [Signal::TERM, Signal::KILL].into_iter().zip(&mut times) {
             server = server.restart(ground, signal)?;
             times.push(server.ready_after.as_secs_f64());
-            // A node that is killed has been at work: one more tag makes its last commit a recent one.
+            // One more tag gives the killed node a recent commit, as if it had been busy.
             tag_one(&server)?;
         }
     }
@@ -124,7 +124,7 @@ fn start(ground: &Ground, plan: &Plan) -> io::Result<(Option<Spread>, Option<Spr
     Ok((clean, killed))
 }
 
-/// An image nobody would notice, pushed but for its manifest.
+/// Pushes the blobs of a tiny image, but not its manifest.
 fn small_image(server: &Server) -> io::Result<Image> {
     let image = Image::over(Source::new(10, 1024).blobs(1));
     fill(server, &image.blobs)?;

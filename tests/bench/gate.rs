@@ -1,5 +1,5 @@
-//! What a gate adds to a pull: the same requests without any gate, and under one that asks for a signature and judges
-//! 1,000 findings. Owns the stage's node.
+//! The cost of a gate for a pull: the same requests without a gate, and under one that requires a signature and
+//! evaluates 1,000 findings.
 
 use std::io;
 use std::time::Duration;
@@ -60,7 +60,7 @@ fn prepare(server: &Server, image: &Image) -> io::Result<()> {
     let entry = json!({ "scope": "g", "name": "ci", "material": key.public_pem(), "purposes": ["image", "verdict"] });
     administer(server, "POST", "/mesh/trust-entries", &entry)?;
     attest(server, image, &key, "https://sigstore.dev/cosign/sign/v1", &json!({}))?;
-    // None has a fix, so the gate looks at each and lets the image pass.
+    // None has a fix, so the gate evaluates each and lets the image pass.
     let finding = |n| json!({ "VulnerabilityID": format!("CVE-2099-{n}"), "PkgName": "p", "InstalledVersion": "1", "Severity": "HIGH" });
     let result = json!({ "SchemaVersion": 2, "Results": [{ "Vulnerabilities": (0..FINDINGS).map(finding).collect::<Vec<_>>() }] });
     let scanner = json!({ "uri": "pkg:github/aquasecurity/trivy", "version": "1", "result": result });

@@ -1,6 +1,6 @@
-//! The load generator's wire: one keep-alive HTTP/1.1 connection on a blocking socket. It owns the socket and what was
-//! read ahead of need. A body that only has to arrive is discarded inside the kernel (`recv` with `MSG_TRUNC`), so that
-//! the client takes as little as possible of the processors it shares with the server it measures.
+//! The load generator's HTTP/1.1 client: one keep-alive connection on a blocking socket, with a read-ahead buffer.
+//! Unneeded bodies are discarded inside the kernel (`recv` with `MSG_TRUNC`), so that the client takes as little CPU as
+//! possible from the server under measurement.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -14,9 +14,9 @@ use crate::load::now;
 
 /// A response head longer than this is refused.
 const MAX_HEAD: usize = 16 * 1024;
-/// Discarded in one call. The pages behind it are never touched: the kernel writes nothing to them.
+/// The most bytes discarded in one call. The kernel writes nothing to the buffer, so its pages are never touched.
 const DISCARD: usize = 1024 * 1024;
-/// A server silent for so long has failed the measurement.
+/// The timeout after which a silent server fails the measurement.
 const SILENCE: Duration = Duration::from_secs(300);
 
 /// One connection to one server.
@@ -27,7 +27,7 @@ pub(crate) struct Connection {
     /// Bytes received behind the last head and not yet consumed.
     ahead: Vec<u8>,
     sink: Vec<u8>,
-    /// The server announced that it closes after the last answer.
+    /// The server announced that it closes after the last response.
     closing: bool,
 }
 
@@ -63,7 +63,7 @@ impl Stream {
     }
 }
 
-/// Whom a client trusts; `None` for plain HTTP.
+/// A client's TLS configuration, or `None` for plain HTTP.
 pub(crate) type Trust = Option<Arc<ClientConfig>>;
 
 /// A response without its body.
@@ -103,14 +103,14 @@ impl Connection {
         Self::open_with(addr, &None)
     }
 
-    /// Connects, with TLS if there is somebody to trust.
+    /// Connects, with TLS if `trust` is set.
     pub(crate) fn open_with(addr: SocketAddr, trust: &Trust) -> io::Result<Self> {
         let tls = trust.clone().map(|config| ClientConnection::new(config, addr.ip().into()));
         let stream = Stream { socket: dial(addr)?, tls: tls.transpose().map_err(io::Error::other)? };
         Ok(Self { addr, trust: trust.clone(), stream, ahead: Vec::new(), sink: vec![0; DISCARD], closing: false })
     }
 
-    /// Sends a request, its body given in pieces, and reads the head of the answer.
+    /// Sends a request whose body is given in chunks, and reads the response head.
     pub(crate) fn request(
         &mut self,
         method: &str,
@@ -143,7 +143,7 @@ impl Connection {
         self.head()
     }
 
-    /// Reads a response head, past interim (1xx) ones; what came behind it waits in `ahead`.
+    /// Reads a response head, skipping interim (1xx) ones. Bytes after it stay in `ahead`.
     fn head(&mut self) -> io::Result<Head> {
         loop {
             let end = loop {
@@ -186,8 +186,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Discards the body of `head` until it ends or `until` has come; answers the bytes that arrived. A body left
-    /// unfinished makes the next request open a new connection.
+    /// Discards the body of `head`, stopping early at `until`. Returns the number of bytes received. After an
+    /// unfinished body the next request opens a new connection.
     pub(crate) fn discard(&mut self, head: &Head, until: Option<Instant>) -> io::Result<u64> {
         let length =
             head.content_length().ok_or_else(|| io::Error::other("an answer without Content-Length to discard"))?;

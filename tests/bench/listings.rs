@@ -1,6 +1,5 @@
-//! Lists of the administration interface at the size of a large installation, over HTTP: 10,000 projects, 100,000
-//! repositories, 1,000,000 artifacts. The rows are written by the engine in bulk before the node starts; what is measured
-//! is the node.
+//! The list endpoints of the administration API in a large installation: 10,000 projects, 100,000 repositories,
+//! 1,000,000 artifacts. The engine writes the rows in bulk before the node starts, and only the node is measured.
 
 use std::io;
 use std::sync::Arc;
@@ -87,7 +86,7 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
     server.remove()
 }
 
-/// Milliseconds within which 99 of 100 requests were answered, one after the other.
+/// Returns the p99 latency of sequential requests in milliseconds.
 fn p99(server: &Server, authorization: &str, target: impl Fn(usize) -> String) -> io::Result<f64> {
     let mut connection = Connection::open(server.addr)?;
     let mut took: Vec<Duration> = Vec::with_capacity(REQUESTS);

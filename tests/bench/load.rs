@@ -1,5 +1,5 @@
-//! Driving clients and weighing what the server did meanwhile. [`Sample`] is one round of one server; it owns its
-//! latencies. The only place of the tool that reads the clock.
+//! Load generation, and measurement of the server's resource use meanwhile. A [`Sample`] is one round of one server.
+//! Only this module reads the clock.
 #![expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
 
 use std::io;
@@ -10,10 +10,10 @@ use crate::client::Client;
 use crate::process;
 use crate::server::Server;
 
-/// Between two looks at a server's memory.
+/// The sampling interval for a server's memory.
 const SAMPLING: Duration = Duration::from_millis(20);
 
-/// A measurement begins with a token that needs no renewal for so long.
+/// The least time before the token's renewal when a measurement begins.
 const UNDISTURBED: Duration = Duration::from_secs(60);
 
 /// The time by the monotonic clock.
@@ -21,7 +21,7 @@ pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// What the clients of one round saw.
+/// The client-side totals of one round.
 #[derive(Default)]
 pub(crate) struct Tally {
     /// Body bytes moved, those of unfinished transfers included.
@@ -58,7 +58,7 @@ impl Sample {
         self.tally.latencies.len() as f64 / self.wall.as_secs_f64()
     }
 
-    /// Seconds from the first request to the last answer.
+    /// Seconds from the first request to the last response.
     pub(crate) fn seconds(&self) -> f64 {
         self.wall.as_secs_f64()
     }
@@ -83,12 +83,12 @@ impl Sample {
         self.disk_read as f64 / MIB / self.wall.as_secs_f64()
     }
 
-    /// Milliseconds within which half of the requests were answered.
+    /// The median latency in milliseconds.
     pub(crate) fn p50(&self) -> f64 {
         self.percentile(0.50)
     }
 
-    /// Milliseconds within which 99 of 100 requests were answered.
+    /// The p99 latency in milliseconds.
     pub(crate) fn p99(&self) -> f64 {
         self.percentile(0.99)
     }
@@ -133,7 +133,7 @@ where
     })
 }
 
-/// Runs `work` while weighing `server`: processor time, memory, disk.
+/// Runs `work` while measuring the CPU time, memory and disk reads of `server`.
 pub(crate) fn weigh(server: &Server, work: impl FnOnce() -> io::Result<Tally>) -> io::Result<Sample> {
     if let Some(bearer) = &server.bearer {
         bearer.good_for(UNDISTURBED)?;
@@ -166,7 +166,7 @@ pub(crate) fn weigh(server: &Server, work: impl FnOnce() -> io::Result<Tally>) -
     })
 }
 
-/// The shape of most rows: `clients` clients, weighed.
+/// Runs `count` clients and measures the server, as most rows do.
 pub(crate) fn drive<F>(server: &Server, count: usize, work: F) -> io::Result<Sample>
 where
     F: Fn(usize, &mut Client<'_>) -> io::Result<Tally> + Sync,

@@ -1,4 +1,4 @@
-//! What the figures were measured on. Reads `/proc` and asks each program for its version; holds no state.
+//! A description of the benchmark machine, from `/proc` and each program's version output.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader};
@@ -9,7 +9,7 @@ use rustix::fs::{Advice, fadvise};
 
 use crate::server::Ground;
 
-/// Read at a time while the page cache is filled.
+/// The size of one read while the page cache is filled.
 const FILL: usize = 1 << 20;
 
 /// A markdown list: the machine, its system, the versions.
@@ -58,9 +58,9 @@ pub(crate) fn ticks() -> (u64, u64) {
     (all - ticks.iter().skip(3).take(2).sum::<u64>(), all)
 }
 
-/// Fills the page cache, as it is on a machine that has been up for a while: with the holes of a sparse file, so that
-/// nothing is written. Without it a contestant pays, by chance, for memory that the hypervisor has to hand out again:
-/// a virtual machine may give free pages back after seconds, and taking one up costs more than filling it.
+/// Fills the page cache, as on a machine that has been up for a while. It reads the holes of a sparse file, so nothing
+/// is written. Otherwise a random contestant pays for memory that the hypervisor has to map again: a virtual machine
+/// may return free pages after seconds, and reclaiming one costs more than filling it.
 pub(crate) fn fill_page_cache(dir: &Path) -> io::Result<()> {
     let kib = |name| value(&read("/proc/meminfo"), name).and_then(|kib| kib.split(' ').next()?.parse::<u64>().ok());
     let (Some(total), Some(available)) = (kib("MemTotal"), kib("MemAvailable")) else { return Ok(()) };
@@ -72,7 +72,7 @@ pub(crate) fn fill_page_cache(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether `dir` lies in memory: what is written there is not on a disk, so nothing durable could be measured.
+/// Whether `dir` is on an in-memory file system, where durability can't be measured.
 pub(crate) fn in_memory(dir: &Path) -> bool {
     matches!(file_system(dir).as_str(), "tmpfs" | "ramfs")
 }
@@ -91,7 +91,7 @@ fn file_system(dir: &Path) -> String {
         .map_or_else(|| "an unknown file system".to_owned(), |(_, kind)| kind)
 }
 
-/// The first line a program answers, on either output.
+/// Returns the first line that a program prints, on stdout or else stderr.
 fn said(program: &Path, arguments: &[&str]) -> String {
     let answer = Command::new(program).args(arguments).output().ok().map(|output| {
         let bytes = if output.stdout.is_empty() { output.stderr } else { output.stdout };

@@ -1,6 +1,6 @@
-//! `cargo bench-node`: Portolan beside nginx, docker-registry and zot, in turns, on this machine. Owns the directory of the
-//! run, and with it everything the servers write; both are gone when it ends. The result, markdown for
-//! `docs/benchmarks.md`, goes to the standard output, progress to the error output.
+//! `cargo bench-node`: measures Portolan, nginx, docker-registry and zot in turns on this machine. The run's directory,
+//! with everything that the servers write, is removed at the end. Markdown for `docs/benchmarks.md` goes to stdout, and
+//! progress to stderr.
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "tables and progress are what this tool is for")]
 
 use std::fs;

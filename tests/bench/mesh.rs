@@ -1,6 +1,5 @@
-//! What a mesh promises: eight sites, 20 ms between any two, each a process in a network of its own; a newcomer that
-//! takes what there is; and what a node at rest takes among fifty sites. Links and their counts are those of the kit
-//! ([`tests::net`]).
+//! The mesh rows: eight sites 20 ms apart, each a process in its own network; a new site's initial sync; and the
+//! footprint of an idle node among fifty sites. Links and their counters come from [`tests::net`].
 #![expect(clippy::expect_used, reason = "the kit fails by panics, and so does what is told with it")]
 
 use std::io;
@@ -26,9 +25,9 @@ mod simulated;
 
 const SITES: usize = 8;
 const REPOSITORY: &str = "library/app";
-/// Until something is seen that takes seconds at most.
+/// The timeout for steps that should take seconds.
 const LIMIT: Duration = Duration::from_secs(300);
-/// Tags set by one request, and clients that ask at once.
+/// Tags set by one request, and concurrent clients.
 const TAGS_A_REQUEST: usize = 100;
 const TAGGERS: usize = 8;
 
@@ -42,7 +41,7 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
         if matches!(row, Row::Mesh | Row::Newcomer) && !tests::net::present() {
             report.note(format!("{}: not available: no network namespaces can be made here", row.name()));
         } else if catch_unwind(AssertUnwindSafe(|| part(ground, plan, report))).is_err() {
-            // The kit fails by panics; what is measured until then stands.
+            // The test kit fails by panicking. Keep the figures so far.
             report.note(format!("{}: not available: see the error output", row.name()));
         }
     }
@@ -79,7 +78,7 @@ impl Site {
         mesh(&self.node)
     }
 
-    /// Whether a tag is there, which follows another one in order.
+    /// Whether `tag` is listed right after `previous`.
     fn has_tag(&self, tag: &str, previous: &str) -> bool {
         let list = format!("/v2/{REPOSITORY}/tags/list?n=1&last={previous}");
         self.node.web().get(&list).text().contains(tag)
@@ -96,7 +95,7 @@ fn mesh(node: &TestNode) -> Value {
     serde_json::from_str(&said.stdout()).expect("the status is JSON")
 }
 
-/// Whether a node has heard lately of so many sites, itself among them.
+/// Whether a node sees `count` sites as fresh, including itself.
 pub(crate) fn sees(node: &TestNode, count: usize) -> bool {
     let mesh = mesh(node);
     let fresh = mesh["sites"].as_array().map(|sites| sites.iter().filter(|site| site["fresh"] == true).count());
@@ -125,7 +124,7 @@ fn eight(ground: &Ground, plan: &Plan, report: &mut Report) {
     let p99 = Spread::of(std::iter::once(p99));
     report.bar("tag pushed, 8 sites, 20 ms between them", "seen at all, p99", Bar::AtMost(500.0), " ms", p99);
 
-    // What is said after the last change is no part of being idle.
+    // Traffic right after the last change does not count as idle traffic.
     std::thread::sleep(plan.quiet);
     let before: Vec<u64> = others.iter().map(Site::bytes).collect();
     let begin = now();
@@ -149,7 +148,7 @@ fn eight(ground: &Ground, plan: &Plan, report: &mut Report) {
     report.bar("revocation", "known at all reachable sites", Bar::AtMost(5.0), " s", took);
 }
 
-/// Sets so many tags, one after the other; after how many milliseconds each was seen at all others.
+/// Sets `count` tags in sequence. Returns the milliseconds until each was visible at all other sites.
 fn tags(first: &Site, others: &[Site], manifest: &[u8], count: usize) -> Vec<f64> {
     let admin = first.node.admin();
     let mut previous = "a".to_owned();
@@ -159,7 +158,7 @@ fn tags(first: &Site, others: &[Site], manifest: &[u8], count: usize) -> Vec<f64
         push::manifest(&admin, REPOSITORY, &tag, manifest).expect(201);
         let begin = now();
         for site in others {
-            // Closer looks than the kit's usual ones: a pause of theirs is a part of what is measured.
+            // Poll faster than the test kit does, since the interval adds to the measurement.
             while !site.has_tag(&tag, &previous) {
                 assert!(begin.elapsed() < LIMIT, "the tag {tag} does not come");
                 std::thread::sleep(Duration::from_millis(1));
@@ -213,9 +212,9 @@ fn newcomer(ground: &Ground, plan: &Plan, report: &mut Report) {
 /// Images of each project, and tags of each image, in the mesh at rest: as in `cargo sim fleet idle`.
 const IMAGES: usize = 20;
 const TAGS: usize = 25;
-/// Until all sites of this process have all records: one machine checks each signature once for every site.
+/// The timeout until all sites of this process have all records. One machine verifies each signature once per site.
 const GATHERED: Duration = Duration::from_secs(1800);
-/// How often the memory of a node at rest is looked at, a second between two looks.
+/// The number of memory samples of an idle node, one second apart.
 const LOOKS: usize = 30;
 
 /// A node on the loopback with a mesh of its own, or in that of an invitation.
@@ -231,7 +230,7 @@ fn at_home(ground: &Ground, name: &str, invitation: Option<String>) -> TestNode 
     })
 }
 
-/// Fills so many projects.
+/// Fills `projects` projects with images.
 fn fill(node: &TestNode, projects: usize) -> Vec<push::PushedImage> {
     let admin = node.admin();
     let mut images = Vec::new();
@@ -249,7 +248,7 @@ fn fill(node: &TestNode, projects: usize) -> Vec<push::PushedImage> {
     images
 }
 
-/// Invitations for so many sites.
+/// Creates invitations for `count` sites.
 fn invite(node: &TestNode, count: usize) -> Vec<String> {
     let sites: Vec<Value> = (0..count).map(|number| json!({ "site": format!("site-{number}") })).collect();
     let answer = node.admin().post_json("/api/v2.0/mesh/invitations/batch", &json!({ "sites": sites })).expect(200);
@@ -257,8 +256,8 @@ fn invite(node: &TestNode, count: usize) -> Vec<String> {
     invitations.iter().filter_map(|one| one["token"].as_str().map(str::to_owned)).collect()
 }
 
-/// What a node takes at rest, as one of many sites: one to which everything was pushed, and one that was given it. The
-/// others are members of the mesh in this process.
+/// Measures two idle nodes among many sites: one to which everything was pushed, and one that received it through the
+/// mesh. The other sites run in this process.
 fn rest(ground: &Ground, plan: &Plan, report: &mut Report) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let first = at_home(ground, "pushed", None);

@@ -1,4 +1,4 @@
-//! What to measure and how much of it: the command line, turned into a [`Plan`] once.
+//! The benchmark's command line, parsed once into a [`Plan`].
 
 use std::io;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use crate::machine;
 use crate::push::LAYERS;
 use crate::server::{Contestant, Ground};
 
-/// What `--help` prints.
+/// The text of `--help`.
 pub(crate) const USAGE: &str = "\
 Measures Portolan side by side with nginx, docker-registry and zot, in turns, and prints markdown.
 
@@ -34,7 +34,7 @@ Usage: cargo bench-node [OPTIONS]
 
 Rows: ";
 
-/// A row that can be asked for by name.
+/// A row that can be selected by name.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Row {
     /// Large blob, one connection.
@@ -49,7 +49,7 @@ pub(crate) enum Row {
     Small,
     /// The same beside readers of cold blobs.
     Cold,
-    /// The same beside a scrub, a collection and a newcomer.
+    /// The same beside a scrub, a garbage collection and a joining site.
     Upkeep,
     /// Manifest by tag.
     Manifest,
@@ -65,25 +65,25 @@ pub(crate) enum Row {
     Memory,
     /// Start to ready with many tags, and the binary's size.
     Start,
-    /// What the metadata takes for its records.
+    /// The metadata engine's cost per record.
     Records,
-    /// What it costs to be someone.
+    /// The cost of authentication.
     Rights,
-    /// What a gate adds to a pull.
+    /// The cost of a gate for a pull.
     Gate,
     /// Lists of a large installation.
     Listings,
-    /// Pulls and probes beside anonymous clients who ask for the costliest lists.
+    /// Pulls and probes beside anonymous clients that request the costliest lists.
     Surveys,
     /// Eight sites.
     Mesh,
-    /// One that comes to a site with many records.
+    /// A new site that joins one with many records.
     Newcomer,
-    /// One at rest among many sites.
+    /// An idle site among many.
     Rest,
     /// The disk of a site that pulls nothing, after many pushes.
     Growth,
-    /// Through a cache, beside straight from the upstream.
+    /// Pulls through a cache, compared with direct pulls from the upstream.
     Proxy,
     /// Images over thin, lossy and shared links.
     Links,
@@ -151,13 +151,13 @@ impl Row {
     }
 }
 
-/// What to measure and how much of it.
+/// The selected rows and their sizes.
 pub(crate) struct Plan {
     /// Rounds of each measurement.
     pub(crate) rounds: usize,
     /// Length of each timed measurement.
     pub(crate) seconds: Duration,
-    /// How blobs are pushed where that is measured.
+    /// The request sequence of measured pushes.
     pub(crate) style: PushStyle,
     /// Length of the large blob that is pulled.
     pub(crate) large: usize,
@@ -165,13 +165,13 @@ pub(crate) struct Plan {
     pub(crate) small: usize,
     /// Length of a blob that is read cold.
     pub(crate) cold: usize,
-    /// How many of those.
+    /// The number of cold blobs.
     pub(crate) cold_blobs: usize,
     /// Different manifests that are pulled.
     pub(crate) manifests: usize,
     /// Length of the large blob that is pushed.
     pub(crate) pushed: usize,
-    /// How many small blobs a round pushes.
+    /// The number of small blobs that a round pushes.
     pub(crate) pushes: usize,
     /// Length of a layer of the image.
     pub(crate) layer: usize,
@@ -183,15 +183,15 @@ pub(crate) struct Plan {
     pub(crate) records: usize,
     /// Tags pushed among eight sites.
     pub(crate) announced: usize,
-    /// Records a newcomer takes.
+    /// Records that a new site syncs.
     pub(crate) taken: usize,
-    /// How long eight sites are left alone.
+    /// The idle time of the eight sites.
     pub(crate) quiet: Duration,
     /// Sites of the mesh at rest.
     pub(crate) sites: usize,
     /// Its projects.
     pub(crate) projects: usize,
-    /// How long it is left alone.
+    /// Its idle time.
     pub(crate) rest: Duration,
     /// Build the node first.
     pub(crate) build: bool,
@@ -201,7 +201,7 @@ pub(crate) struct Plan {
     pub(crate) against: Option<PathBuf>,
     /// Directory of the run, when not the usual one.
     pub(crate) dir: Option<PathBuf>,
-    /// Whether the sizes are those of the bars.
+    /// Whether the run uses smaller sizes than those of the bars.
     pub(crate) quick: bool,
     /// The selection within the row links.
     pub(crate) links: links::Options,
@@ -278,8 +278,8 @@ impl Plan {
         }))
     }
 
-    /// Bytes the run has on the disk at its fullest: the four servers of the pull stage, all rounds of the push stage,
-    /// one server's pushes of the memory row, or the records; and a tenth more.
+    /// Returns the run's peak disk usage in bytes, plus a tenth. The peak is the four servers of the pull stage, all
+    /// rounds of the push stage, one server's pushes of the memory row, or the records.
     pub(crate) fn disk(&self) -> u64 {
         if self.rows.iter().all(|row| *row == Row::Links) {
             return links::DISK;
@@ -292,7 +292,7 @@ impl Plan {
         (pull.max(push).max(memory).max(records) / 10 * 11) as u64
     }
 
-    /// Brings the machine's memory into the state it has after some time; a quick run is too short for it to matter.
+    /// Fills the page cache, except in a quick run, which is too short for it to matter.
     pub(crate) fn warm(&self, ground: &Ground) -> io::Result<()> {
         if self.quick {
             return Ok(());
@@ -316,12 +316,12 @@ impl Plan {
         rows.iter().any(|row| self.wants(*row))
     }
 
-    /// Says on the error output what comes next: a full run takes a while.
+    /// Prints the next row to stderr, since a full run takes a while.
     pub(crate) fn announce(&self, row: Row) {
         eprintln!("{} ({} rounds)", row.name(), self.rounds);
     }
 
-    /// A length in words.
+    /// Formats a length in bytes.
     pub(crate) fn size(bytes: usize) -> String {
         match bytes {
             big if big >= 1024 * MIB => format!("{} GiB", big / MIB / 1024),

@@ -1,4 +1,4 @@
-//! What Linux says about processes, read from `/proc`. Holds no state. A process that has just ended counts as nothing.
+//! Process statistics from `/proc`. A process that has just exited counts as zero.
 
 use std::fs;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(crate) fn anonymous(pids: &[u32]) -> u64 {
     pids.iter().filter_map(|pid| keyed(&format!("/proc/{pid}/status"), "RssAnon:")).sum::<u64>() * 1024
 }
 
-/// Bytes the processes had fetched from storage: what the page cache did not have.
+/// Bytes that the processes have read from storage, that is, page cache misses.
 pub(crate) fn disk_read(pids: &[u32]) -> u64 {
     pids.iter().filter_map(|pid| keyed(&format!("/proc/{pid}/io"), "read_bytes:")).sum()
 }

@@ -18,7 +18,7 @@ use crate::report::{Bar, Report, Unit};
 use crate::server::Contestant::{self, NginxSendfile, Portolan, Registry, Zot};
 use crate::server::{Ground, Server};
 
-/// Small blobs among which the clients go round.
+/// The number of small blobs that the clients cycle through.
 pub(crate) const SMALL_BLOBS: usize = 64;
 /// Clients of the small blob rows.
 pub(crate) const SMALL_CLIENTS: usize = 64;
@@ -51,7 +51,7 @@ fn large(field: &mut Field, plan: &Plan, report: &mut Report) {
     let blob = Source::new(1, plan.large).blob();
     field.prepare(|server| {
         fill(server, std::slice::from_ref(&blob))?;
-        // Into the page cache, for those who wrote it past the cache.
+        // Load it into the page cache, for servers whose writes bypass it.
         Client::connect(server)?.pull_blob(&blob, None).map(drop)
     });
     for (row, connections) in rows.into_iter().filter(|(row, _)| plan.wants(*row)) {
@@ -141,7 +141,7 @@ fn manifest(field: &mut Field, plan: &Plan, report: &mut Report) {
         plan.rounds,
         |_| true,
         |_, server| {
-            // A prime step, so that the clients do not ask for neighbours.
+            // A prime step, so that the clients do not request adjacent tags.
             let pull =
                 |client: &mut Client<'_>, number: usize| client.pull_manifest(&tags[number * 7919 % count(server)]);
             repeat_until(server, MANIFEST_CLIENTS, &ends_in(plan.seconds), pull)
@@ -173,7 +173,7 @@ pub(crate) fn fill_manifests(server: &Server, count: usize) -> io::Result<()> {
     pushed.map(drop)
 }
 
-/// Says whether `time` is over, from now on.
+/// Returns a predicate that becomes true after `time`.
 pub(crate) fn ends_in(time: Duration) -> impl Fn(Instant) -> bool + Sync {
     let until = now() + time;
     move |now| now >= until
@@ -183,7 +183,7 @@ pub(crate) fn plural(connections: usize) -> &'static str {
     if connections == 1 { "connection" } else { "connections" }
 }
 
-/// Each client asks again and again until the time is over; a request that is under way then is finished.
+/// Has each client repeat a request until the time is over. A request in flight is finished.
 pub(crate) fn repeat_until(
     server: &Server,
     connections: usize,
@@ -192,7 +192,7 @@ pub(crate) fn repeat_until(
 ) -> io::Result<Sample> {
     drive(server, connections, |index, client| {
         let mut tally = Tally::default();
-        // Each client begins at a place of its own.
+        // Each client starts at a different offset.
         for number in index * 617.. {
             let start = now();
             if is_over(start) {
@@ -205,8 +205,7 @@ pub(crate) fn repeat_until(
     })
 }
 
-/// Pulls `blobs` in turn until the time is over, and leaves off in the middle of a large one then: its bytes count, its
-/// time does not.
+/// Pulls `blobs` in turn until the time is over. A large blob is then aborted: its bytes count, its latency does not.
 fn pull_until(server: &Server, connections: usize, time: Duration, blobs: &[Blob]) -> io::Result<Sample> {
     let until = now() + time;
     drive(server, connections, |index, client| {
@@ -227,7 +226,8 @@ fn pull_until(server: &Server, connections: usize, time: Duration, blobs: &[Blob
     })
 }
 
-/// Small pulls while other clients read blobs whose pages they have had dropped. Only the small pulls are counted.
+/// Runs small pulls while other clients read blobs that they evicted from the page cache. Only the small pulls are
+/// counted.
 fn pull_beside_cold(server: &Server, time: Duration, blobs: &[Blob], cold: &[Blob]) -> io::Result<Sample> {
     let over = AtomicBool::new(false);
     let mut disturbance = Ok(Tally::default());

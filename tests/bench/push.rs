@@ -1,5 +1,5 @@
-//! The push rows: one very large blob, many small ones, a whole image by skopeo. Every round pushes bytes nobody has
-//! seen, so that no server can answer from what it holds. Owns the stage's servers.
+//! The push rows: one very large blob, many small ones, and a whole image by skopeo. Every round pushes new bytes, so
+//! that no server can deduplicate them.
 
 use std::fs;
 use std::io;
@@ -148,7 +148,7 @@ fn write_image(dir: &Path, seed: u64, layer: usize) -> io::Result<()> {
     fs::write(dir.join("manifest.json"), image.manifest)
 }
 
-/// One copy by skopeo, weighed on the server's side.
+/// Runs one copy by skopeo, and measures the server.
 fn skopeo(server: &Server, from: &str, to: &str, bytes: u64) -> io::Result<Sample> {
     let mut command = Command::new("skopeo");
     command.args(["--insecure-policy", "--command-timeout", "300s", "copy", "--preserve-digests", "--quiet"]);

@@ -1,5 +1,5 @@
-//! What the metadata takes for its records: the engine itself, without a server around it. A process of its own writes
-//! them, a hundred and one to an intent, and is killed when the last is durable; this one opens what it left.
+//! The metadata engine's cost per record, without a server. A child process writes the records, 101 per intent, and is
+//! killed when the last is durable. This process then opens its database.
 
 use std::io::{self, BufRead, BufReader, Write as _};
 use std::os::unix::fs::MetadataExt as _;
@@ -25,13 +25,13 @@ use crate::plan::{Plan, Row};
 use crate::report::{Bar, Report};
 use crate::server::Ground;
 
-/// What the writing process is called with, before the directory and the number of records.
+/// The first argument of the writing process, before the directory and the number of records.
 const CHILD: &str = "write-records";
 /// Tags set by one intent; with its manifest one record more.
 const TAGS: usize = 100;
-/// How often each tag is written.
+/// The number of writes of each tag.
 const VERSIONS: usize = 5;
-/// Intents that wait at once.
+/// The number of intents in flight.
 const AT_ONCE: usize = 64;
 /// Tags looked up.
 const LOOKUPS: usize = 10_000;
@@ -81,7 +81,7 @@ fn measure(dir: &Path, count: usize) -> io::Result<Figures> {
     let engine = Engine::open(dir)?;
     let open = (now() - begin).as_secs_f64();
     let (records, encoded) = engine.encoded()?;
-    // What is allocated: the file grows by doubling, and has holes.
+    // Count allocated blocks: the file grows by doubling, and has holes.
     let on_disk = std::fs::metadata(dir.join("meta.redb"))?.blocks() * 512;
     let lookup = engine.lookup(count)?;
     engine.close();
@@ -180,7 +180,7 @@ impl Engine {
         })
     }
 
-    /// Writes about `count` records, many intents waiting at once; how long it took.
+    /// Writes about `count` records with many intents in flight, and returns the time taken.
     fn write(&self, count: usize) -> io::Result<Duration> {
         let (tags, next) = (tags()?, AtomicUsize::new(0));
         let begin = now();
@@ -216,7 +216,7 @@ impl Engine {
         Ok(now() - begin)
     }
 
-    /// As the audit log does: what was told is forgotten.
+    /// Acknowledges the events in the outbox, as the audit log does.
     async fn forget(&self) -> Result<(), MetaError> {
         match self.meta.outbox(1000).await?.last() {
             Some(event) => self.meta.acknowledge(event.seq).await,
@@ -224,7 +224,7 @@ impl Engine {
         }
     }
 
-    /// How many records there are, and their bytes as they are sent.
+    /// Returns the number of records and their encoded size in bytes.
     fn encoded(&self) -> io::Result<(u64, u64)> {
         let (mut records, mut bytes, mut after) = (0, 0, None);
         loop {
@@ -240,7 +240,7 @@ impl Engine {
         }
     }
 
-    /// Microseconds of a lookup of a tag's manifest, in the middle.
+    /// Returns the median time to look up a tag's manifest, in microseconds.
     fn lookup(&self, count: usize) -> io::Result<f64> {
         let tags = tags()?;
         let mut times = Vec::with_capacity(LOOKUPS);

@@ -1,5 +1,5 @@
-//! The result as markdown: first every bar with what was measured against it, then the figures behind them. A
-//! [`Report`] owns the lines collected so far.
+//! The result as markdown: first every bar with its measurement, then the underlying figures. A [`Report`] owns the
+//! lines collected so far.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use crate::contest::{Series, Spread, ratio};
 use crate::load::Sample;
 use crate::server::Contestant;
 
-/// How a figure must compare with its bar.
+/// The threshold that a figure must meet.
 #[derive(Clone, Copy)]
 pub(crate) enum Bar {
     /// No less than.
@@ -47,7 +47,7 @@ pub(crate) const fn verdict(is_met: bool) -> &'static str {
     if is_met { "met" } else { "**not met**" }
 }
 
-/// What a row of the figures counts.
+/// The unit of a row of figures.
 #[derive(Clone, Copy)]
 pub(crate) enum Unit {
     /// Bytes: MiB/s, processor seconds a GiB.
@@ -56,7 +56,7 @@ pub(crate) enum Unit {
     Requests,
 }
 
-/// What has been measured so far.
+/// The results so far.
 #[derive(Default)]
 pub(crate) struct Report {
     bars: String,
@@ -119,7 +119,7 @@ impl Report {
         }
     }
 
-    /// A line below the tables. What has been said is not said again: a server that is missing is missing in many rows.
+    /// Adds a note below the tables. Duplicates are dropped, since a missing server is missing in many rows.
     pub(crate) fn note(&mut self, note: String) {
         let note = note.replace(['\n', '\r'], " ");
         if !self.notes.contains(&note) {
@@ -127,7 +127,7 @@ impl Report {
         }
     }
 
-    /// The whole, with the description of the machine in front.
+    /// Renders the report, starting with the description of the machine.
     pub(crate) fn markdown(&self, machine: &str) -> String {
         let mut out = format!("{machine}\n");
         if !self.bars.is_empty() {
@@ -168,7 +168,7 @@ pub(crate) fn ranged(spread: Spread) -> String {
     format!("{} [{}–{}]", short(spread.median), short(spread.min), short(spread.max))
 }
 
-/// Three digits or so.
+/// Formats a number with about three significant digits.
 pub(crate) fn short(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),

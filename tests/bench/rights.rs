@@ -1,5 +1,5 @@
-//! What it costs to be someone: tokens for a password that was verified shortly before, and manifests by token and by
-//! password beside the same manifests for nobody. Owns the stage's node.
+//! The cost of authentication: tokens for a recently verified password, and manifest requests with a token or a
+//! password compared with anonymous ones.
 
 use std::io;
 
@@ -19,9 +19,9 @@ use crate::server::{Ground, PASSWORD, REPOSITORY, Server};
 /// Clients at once.
 const CLIENTS: usize = 16;
 const TAG: &str = "latest";
-/// Password of one who has no role anywhere; the node listens on the loopback only.
+/// The password of a user without any role. The node listens on the loopback only.
 const STRANGER: &str = "Passw0rd-of-a-stranger";
-/// Pairs of requests of each question a round.
+/// Pairs of requests of each kind per round.
 const ORACLE_REQUESTS: usize = 2000;
 
 /// Measures the row if the plan wants it.
@@ -36,7 +36,7 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
     field.prepare(|server| {
         fill(server, &image.blobs)?;
         Client::connect(server)?.push_manifest(&image.manifest, TAG, &[])?;
-        // What nobody may pull can't be measured for nobody.
+        // Anonymous pulls need a public project.
         let project = REPOSITORY.split('/').next().unwrap_or_default();
         let body = br#"{"metadata":{"public":"true"}}"#;
         let headers = [("Authorization", basic.as_str()), ("Content-Type", "application/json")];
@@ -74,8 +74,8 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
     field.remove()
 }
 
-/// Whether someone who may not see a project can tell by the time that it is there: the same questions about one that is
-/// and one that is not, in turns.
+/// Measures whether timing reveals a project to a user who may not see it, by alternating the same requests for an
+/// existing and a missing project.
 fn oracle(field: &Field, plan: &Plan, report: &mut Report, admin: &str) {
     let stranger = format!("Basic {}", STANDARD.encode(format!("stranger:{STRANGER}")));
     let questions: [(&str, &str, &str); 6] = [
@@ -124,7 +124,7 @@ fn oracle(field: &Field, plan: &Plan, report: &mut Report, admin: &str) {
         report.note(format!("absent and forbidden: {failure}"));
     }
     for ((what, ..), growth) in questions.iter().zip(growth) {
-        // Either way round it would tell.
+        // A difference in either direction would leak.
         let told = Spread::of(growth.into_iter().map(|ratio| ratio.max(1.0 / ratio)));
         let against = "p50 of what is forbidden / of what is absent, or the other way round";
         report.bar(&format!("{what}, one client"), against, Bar::AtMost(1.1), " ×", told);

@@ -25,17 +25,17 @@ use crate::token::Bearer;
 pub(crate) const PASSWORD: &str = "bench-node-on-loopback-7Qx";
 /// The repository everything is pushed to.
 pub(crate) const REPOSITORY: &str = "bench/x";
-/// Where Debian puts the rivals.
+/// The install paths of the rivals on Debian.
 const NGINX: &str = "/usr/sbin/nginx";
 const REGISTRY: &str = "/usr/bin/docker-registry";
 /// Workers of nginx.
 const NGINX_WORKERS: usize = 2;
 /// A server that isn't ready by then is counted as not available.
 const READY: Duration = Duration::from_secs(60);
-/// Between two looks whether a server is ready: the resolution of the start-up row.
+/// The polling interval for readiness, which is the resolution of the start-up row.
 const POLL: Duration = Duration::from_millis(2);
 
-/// Who is measured.
+/// A server to measure.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Contestant {
     /// Portolan as it is meant to run: authentication on, syncing on.
@@ -77,7 +77,7 @@ impl Contestant {
     }
 }
 
-/// Where things are: the directory of the run and the binary under test.
+/// The paths of the run's directory and of the binary under test.
 pub(crate) struct Ground {
     /// Directory on a real disk; the run removes it.
     pub(crate) dir: PathBuf,
@@ -87,7 +87,7 @@ pub(crate) struct Ground {
     pub(crate) against: Option<PathBuf>,
 }
 
-/// How the servers of a stage differ from the usual.
+/// Non-default settings of a stage's servers.
 #[derive(Clone, Default)]
 pub(crate) struct Variant {
     /// The certificate with which Portolan and nginx speak TLS 1.3 and HTTP/2.
@@ -98,17 +98,17 @@ pub(crate) struct Variant {
 
 /// A running server.
 pub(crate) struct Server {
-    /// Which one.
+    /// The contestant.
     pub(crate) who: Contestant,
-    /// Where it listens.
+    /// Its listen address.
     pub(crate) addr: SocketAddr,
-    /// What it stores.
+    /// Its data directory.
     pub(crate) data: PathBuf,
     /// Present where requests need authorization.
     pub(crate) bearer: Option<Bearer>,
     /// From the start of the process to the first sign of readiness.
     pub(crate) ready_after: Duration,
-    /// Whom its clients trust.
+    /// The TLS configuration of its clients.
     pub(crate) trust: Trust,
     variant: Variant,
     child: Child,
@@ -247,7 +247,7 @@ impl Server {
         }
     }
 
-    /// Brings everything the server wrote to the disk, so that its backlog isn't charged to the next one measured.
+    /// Syncs everything that the server wrote, so that its backlog isn't charged to the next one measured.
     pub(crate) fn settle(&self) -> io::Result<()> {
         rustix::fs::syncfs(File::open(&self.data)?)?;
         Ok(())
@@ -272,7 +272,7 @@ impl Drop for Server {
     }
 }
 
-/// Signals the process and waits; one that doesn't end within ten seconds is killed.
+/// Signals the process and waits for it. Kills it after ten seconds.
 fn stop(child: &mut Child, how: Signal) -> io::Result<()> {
     if child.try_wait()?.is_some() {
         return Ok(());

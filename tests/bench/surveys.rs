@@ -1,5 +1,4 @@
-//! What a probe and a pull wait while 50 anonymous clients ask for the costliest lists there are, again and again. Owns the
-//! stage's node.
+//! The latency of probes and pulls while 50 anonymous clients keep requesting the costliest lists.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +22,7 @@ use crate::server::{Ground, PASSWORD, REPOSITORY, Server};
 /// Anonymous clients at once.
 const STRANGERS: usize = 50;
 const TAG: &str = "latest";
-/// What speaks about the image, and the length of what each of it says: 3 MiB in all.
+/// The number of the image's referrers, and the size of each: 3 MiB in all.
 const ACCESSORIES: (usize, usize) = (100, 30 * 1024);
 
 /// Measures the row if the plan wants it.
@@ -63,7 +62,7 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
     server.remove()
 }
 
-/// Questions that anyone may ask of a public project, each of which looks through much.
+/// Returns costly list requests that anyone may send for a public project.
 fn costliest(image: &Image) -> [String; 10] {
     let (api, digest) = ("/api/v2.0", image.digest());
     let (many, one) =
@@ -84,7 +83,7 @@ fn costliest(image: &Image) -> [String; 10] {
     ]
 }
 
-/// One client with one question, for the time of a round.
+/// Repeats one request from one client for the time of a round.
 fn ask(server: &Server, plan: &Plan, target: &str) -> io::Result<Tally> {
     let until = now() + plan.seconds;
     clients(server, 1, |_, client| {
@@ -100,7 +99,7 @@ fn ask(server: &Server, plan: &Plan, target: &str) -> io::Result<Tally> {
     })
 }
 
-/// Does `work` while the strangers ask. To be refused (429) is an answer.
+/// Runs `work` while the anonymous clients send requests. A 429 counts as a response.
 fn beside(server: &Server, lists: &[String], work: impl FnOnce() -> io::Result<Sample>) -> io::Result<Sample> {
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -128,7 +127,7 @@ fn beside(server: &Server, lists: &[String], work: impl FnOnce() -> io::Result<S
     })
 }
 
-/// An image in a public project, and what speaks about it.
+/// Pushes an image and its referrers to a public project.
 fn push(server: &Server) -> io::Result<Image> {
     let image = Image::over(Source::new(11, 2048).blobs(4));
     let empty = Blob::of(b"{}".to_vec());

@@ -17,7 +17,7 @@ use crate::report::{Bar, Report, Unit};
 use crate::server::Contestant::{NginxBuffered, Portolan};
 use crate::server::{Ground, Server, Variant};
 
-/// A measurement moves the bytes of so many blobs.
+/// The size of a measurement, as a multiple of the blob's.
 const TIMES: usize = 4;
 
 /// Measures the row if the plan wants it.

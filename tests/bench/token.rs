@@ -1,5 +1,5 @@
-//! Bearer tokens for one server, fetched as a client does: ask `/v2/`, follow the challenge with the password. Owns the
-//! current token and takes a new one when half of its life is over, so that none expires under a request.
+//! Bearer tokens for one server, fetched as a client does: request `/v2/`, then follow the challenge with the password.
+//! A token is renewed after half of its lifetime, so that none expires during a request.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use crate::http::{Connection, Trust};
 use crate::load::now;
 
-/// Life of a token whose answer names none (distribution token specification).
+/// The lifetime of a token whose response states none (distribution token specification).
 const DEFAULT_LIFE: u64 = 60;
 
 /// The source of one server's `Authorization` header.
@@ -41,8 +41,8 @@ impl Bearer {
         self.good_for(Duration::ZERO)
     }
 
-    /// The value of the header, which won't change for `time`: asked for before a measurement, it keeps the renewal
-    /// out of it. A token too short-lived for that is renewed each time.
+    /// Returns a header value that won't change for `time`, to keep the renewal out of a measurement. A token too
+    /// short-lived for that is renewed each time.
     pub(crate) fn good_for(&self, time: Duration) -> io::Result<Arc<str>> {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(current) = current.as_ref().filter(|current| now() + time < current.renew) {

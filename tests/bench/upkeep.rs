@@ -1,5 +1,5 @@
-//! Small pulls beside a node's own work: a scrub, a garbage collection, and a new site that takes all records. Each
-//! disturbed measurement ends with the work, so that quiet seconds do not flatter it.
+//! Small pulls beside a node's background work: a scrub, a garbage collection, and a new site that syncs all records.
+//! Each measurement ends with that work, so that quiet seconds do not improve it.
 
 use std::io;
 use std::process::Command;
@@ -20,7 +20,7 @@ use crate::report::{Bar, Report};
 use crate::server::Contestant::Portolan;
 use crate::server::{Ground, Server, Variant};
 
-/// How long a blob waits for a manifest here, before it is garbage.
+/// The time for which a blob may lack a manifest before it is garbage.
 const LEASE: Duration = Duration::from_secs(2);
 
 /// Measures the row if the plan wants it.

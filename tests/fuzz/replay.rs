@@ -1,6 +1,5 @@
-//! The corpus without libFuzzer: every target gets every file of its folder, and what is left of it when it is cut
-//! short, as an ordinary test of the package `tests`. It is there because the fuzz workspace has a build of its own,
-//! which not every machine makes.
+//! Replays the corpus without libFuzzer, as an ordinary test of the package `tests`. Every target gets every file of
+//! its folder, and truncations of it. The fuzz workspace has a separate build, which not every machine runs.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -28,7 +27,7 @@ fn stems(folder: &str) -> BTreeSet<String> {
     files(&here().join(folder)).iter().filter_map(stem).collect()
 }
 
-/// Up to 64 places at which `data` ends too early.
+/// Returns up to 64 truncations of `data`.
 fn cuts(data: &[u8]) -> impl Iterator<Item = &[u8]> {
     (0..data.len()).step_by(data.len() / 64 + 1).map(|end| &data[..end])
 }

@@ -1,4 +1,4 @@
-//! Who may do what: anonymous, the administrator by password and by token, and what neither learns.
+//! Access for anonymous clients and for the administrator by password and by token, and what responses must not reveal.
 
 use serde_json::Value;
 use tests::image::digest_of;
@@ -6,7 +6,7 @@ use tests::node::{ADMIN, PASSWORD, Setup, TestNode};
 use tests::push;
 use tests::web::{Answer, Web};
 
-/// Asks the token service.
+/// Requests a token.
 fn token(web: &Web, scopes: &[&str]) -> String {
     let scopes: String = scopes.iter().map(|scope| format!("&scope={scope}")).collect();
     let answer = web.get(&format!("/service/token?service=portolan{scopes}")).expect(200).json();
@@ -20,7 +20,7 @@ fn with_token(web: &Web, token: &str, method: &str, target: &str, body: &[u8]) -
     web.send(method, target, &[("Authorization", &bearer), ("Content-Type", push::MANIFEST)], body)
 }
 
-/// All of an answer that a client can see and that may tell two apart.
+/// Returns every part of a response by which a client could tell two apart.
 fn shape(answer: &Answer, hide: &[&str]) -> (u16, Vec<(String, String)>, String) {
     let clean = |text: &str| hide.iter().fold(text.to_owned(), |text, word| text.replace(word, "NAME"));
     let request = answer.header("X-Request-Id").to_owned();
@@ -123,7 +123,7 @@ fn a_token_opens_what_its_scope_names_and_nothing_else() {
     let refused = with_token(&anonymous, &pull, "GET", "/v2/shop/other/manifests/1", &[]).expect(401);
     assert!(refused.header("WWW-Authenticate").contains("insufficient_scope"), "{:?}", refused.headers);
     assert!(refused.header("WWW-Authenticate").contains("scope=\"repository:shop/other:pull\""));
-    // A token makes no token.
+    // A token can't be exchanged for another token.
     let bearer = format!("Bearer {pull}");
     let wider = "/service/token?service=portolan&scope=repository:shop/app:pull,push,delete";
     anonymous.send("GET", wider, &[("Authorization", &bearer)], &[]).expect(401);
@@ -178,7 +178,7 @@ fn a_mount_tells_nothing_about_a_source_one_may_not_read() {
         let target = format!("/v2/shop/app/blobs/uploads/?mount={digest}&from={from}");
         with_token(&web, token, "POST", &target, &[])
     };
-    // A token made for the target alone is told to ask for both, whatever there is at the source.
+    // A token for the target alone gets a challenge for both, whatever exists at the source.
     let pusher = token(&admin, &["repository:shop/app:pull,push"]);
     let forbidden = shape(&mount(&pusher, &secret, "secret/app"), &["secret/app"]);
     assert_eq!(forbidden.0, 401);
@@ -186,7 +186,7 @@ fn a_mount_tells_nothing_about_a_source_one_may_not_read() {
     assert_eq!(forbidden, shape(&mount(&pusher, &secret, "secret/none"), &["secret/none"]));
     let challenge = mount(&pusher, &secret, "secret/app").header("WWW-Authenticate").to_owned();
     assert!(challenge.contains("repository:secret/app:pull"), "{challenge}");
-    // A token that was asked for the source and holds no right to read it (here: only to delete) falls back to an upload.
+    // A token that was requested for the source but can't read it (here: only delete) falls back to an upload.
     let strip = |answer: Answer| {
         let session = answer.header("Docker-Upload-UUID").to_owned();
         shape(&answer, &[&session])
@@ -207,7 +207,7 @@ fn a_new_password_ends_the_tokens_of_the_old_one() {
     let mut node = TestNode::plain();
     let old = token(&node.admin(), &["registry:catalog:*"]);
     with_token(&node.web(), &old, "GET", "/v2/_catalog", &[]).expect(200);
-    // The same password across a restart ends nothing.
+    // A restart with the same password invalidates nothing.
     node.stop();
     node.restart();
     with_token(&node.web(), &old, "GET", "/v2/_catalog", &[]).expect(200);

@@ -1,6 +1,7 @@
-//! The OCI API where the conformance program does not look: pages, conditions, ranges, sessions, error bodies.
+//! The parts of the OCI API that the conformance program does not check: pages, conditions, ranges, sessions and error
+//! bodies.
 //!
-//! Each story names the sentence of the specification or of `docs/api.md` it holds the node to.
+//! Each test names the sentence of the specification or of `docs/api.md` that it checks.
 
 use serde_json::json;
 use tests::image::digest_of;
@@ -160,7 +161,7 @@ fn a_blob_is_read_in_ranges() {
         assert!(text.contains(part), "{part}");
     }
     assert!(several.body.windows(5).any(|w| w == &bytes[100..=104]));
-    // HEAD tells the same without bytes.
+    // HEAD returns the same headers without a body.
     let head = web.send("HEAD", &target, &[], &[]).expect(200);
     assert_eq!((head.header("Content-Length"), head.body.len()), ("300000", 0));
     assert_eq!(head.header("Docker-Content-Digest"), digest);
@@ -260,7 +261,7 @@ fn both_algorithms_name_blobs_and_manifests() {
     let web = node.admin();
     let body = b"named by sha512".to_vec();
     let long = protocol::Digest::of(protocol::Algorithm::Sha512, &body).to_string();
-    // Told beforehand, and found out at the end.
+    // With the algorithm announced up front, and without.
     for query in ["?digest-algorithm=sha512", ""] {
         let begun = web.send("POST", &format!("/v2/shop/app/blobs/uploads/{query}"), &[], &[]).expect(202);
         let to = push::with_query(begun.header("Location"), &format!("digest={long}"));
@@ -292,7 +293,7 @@ fn a_manifest_keeps_its_exact_bytes_docker_schema_2_too() {
     );
     let made = push::manifest(&web, "shop/app", "docker", odd_spacing.as_bytes()).expect(201);
     assert_eq!(made.header("Docker-Content-Digest"), digest_of(odd_spacing.as_bytes()));
-    // Whatever the client says it accepts: the bytes are what they are.
+    // The bytes are returned unchanged, whatever the client accepts.
     let got = web.send("GET", "/v2/shop/app/manifests/docker", &[("Accept", push::MANIFEST)], &[]).expect(200);
     assert_eq!(got.body, odd_spacing.as_bytes());
     assert_eq!(got.header("Content-Type"), "application/vnd.docker.distribution.manifest.v2+json");
@@ -336,14 +337,14 @@ fn a_manifest_is_taken_only_when_all_it_names_is_here() {
     // A blob of another repository does not count.
     push::blob(&web, "other/app", &missing);
     push::manifest(&web, "shop/app", "1", &body).expect(404);
-    // A descriptor with the wrong length is no description of the blob.
+    // A descriptor with the wrong length does not match the blob.
     let mut lying = push::image_manifest(&config, &[]);
     lying["config"]["size"] = json!(3);
     assert_eq!(
         push::error_code(&push::manifest(&web, "shop/app", "1", lying.to_string().as_bytes()).expect(400)),
         "MANIFEST_INVALID"
     );
-    // An index wants its children, unless the project lets it be sparse.
+    // An index requires its children, unless the project allows sparse indexes.
     let absent = push::image_manifest(&config, &[]).to_string().into_bytes();
     let index = push::index(&[&absent]).to_string().into_bytes();
     push::manifest(&web, "shop/app", "multi", &index).expect(404);
@@ -388,7 +389,7 @@ fn errors_are_said_in_the_form_of_the_specification() {
         let answer = web.send(method, target, &[], &[]).expect(status);
         assert_eq!(answer.header("Content-Type"), "application/json", "{target}");
         let said = push::error_code(&answer);
-        // A malformed reference may be told as either of the two the specification offers.
+        // A malformed reference may get either of the two codes that the specification offers.
         let also = code == "MANIFEST_INVALID" && ["TAG_INVALID", "MANIFEST_UNKNOWN"].contains(&said.as_str());
         assert!(said == code || also, "{target}: {said}");
         assert!(!answer.header("X-Request-Id").is_empty());

@@ -80,7 +80,7 @@ fn a_restored_site_keeps_what_it_wrote_after_the_back_up_and_what_it_writes_now(
     push::image(&second.admin(), "library/app", "2-between", "between");
     wait::until("both tags", SOON, || (tags(&first, "library/app").len() == 2).then_some(()));
 
-    // The restored site writes before it can hear what it had written since.
+    // The restored site writes before it can receive its own records from after the backup.
     first.stop();
     second.stop();
     *second.setup_mut() = Setup { data: Some(folder.path().to_owned()), ..second.setup_mut().clone() };

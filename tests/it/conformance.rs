@@ -13,7 +13,7 @@ use tests::{
 
 const PROGRAM: &str = "conformance";
 
-/// Every switch the program has, by name, so that one it adds or turns off by default is not left out unseen.
+/// Every switch of the program by name, so that a new one, or one that is off by default, is not missed.
 const SWITCHES: [&str; 31] = [
     "API_PING",
     "API_PULL",
@@ -64,7 +64,7 @@ fn oci_conformance_with_everything_on() {
     let report = fs::read_to_string(results.join("junit.xml"))
         .unwrap_or_else(|error| panic!("no report ({error}):\n{}", finished.everything()));
     let counts = Counts::of(&report);
-    // Straight to the handle: the numbers are wanted from a passing test too.
+    // Bypass output capture, so that a passing test prints the numbers too.
     let _ = writeln!(std::io::stderr(), "conformance: {counts:?}, reports in {}", results.display());
 
     let troubles = troubles(&report);

@@ -1,8 +1,8 @@
-//! The durability contract, shown on the node's real storage (files and redb) over a disk that keeps what it promised
-//! and no more: power cuts at every operation, cuts amid recovery, and every operation failing in its turn.
+//! Tests of the durability contract, on the node's real storage (files and redb) over a disk that keeps only what it
+//! guarantees: power cuts at every operation, cuts during recovery, and a failure of each operation in turn.
 //!
-//! `PORTOLAN_CRASH_STATES` looks at that many states after each operation (and at every failing operation) instead of
-//! the few a run of all tests has time for. A failure names the moment, the state and the operations before it; states
+//! `PORTOLAN_CRASH_STATES` checks that many states after each operation (and at every failing operation) instead of the
+//! few that a normal test run has time for. A failure names the moment, the state and the preceding operations. States
 //! are the same in every run.
 
 mod check;
@@ -28,14 +28,14 @@ use self::past::{Answered, Past, Worker};
 const SEED: u64 = 20_261_123;
 
 std::thread_local! {
-    /// How many processes the story of this thread has started.
+    /// The number of processes that this thread's test has started.
     static STARTS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// States looked at after each operation, unless told otherwise.
+/// The default number of states checked after each operation.
 const STATES: usize = 3;
 
-/// Every so many operations one fails, unless all are asked for.
+/// One in this many operations is made to fail, unless all are requested.
 const STRIDE: usize = 23;
 
 fn states_asked() -> Option<usize> {
@@ -53,7 +53,7 @@ fn config() -> Config {
     config
 }
 
-/// A process: the storage, and what stops its work.
+/// A simulated process: the storage, and the scope that stops its tasks.
 struct Process {
     ground: Ground,
     scope: TaskScope,
@@ -63,7 +63,8 @@ struct Process {
 impl Process {
     fn start(fs: Arc<dyn FileSystem>) -> Result<Self, String> {
         let (scope, clock) = (TaskScope::new(), SimClock::new());
-        // As outside, no start draws what an earlier one drew: a root key made by the second is no node key of the first.
+        // As in production, each start draws fresh randomness, so the second's root key differs from the first's node
+        // key.
         let start = STARTS.with(|starts| starts.replace(starts.get() + 1));
         let entropy = Arc::new(SimEntropy::new(Rng::from_seed(SEED + start)));
         let world = World { fs, clock: Arc::new(clock.clone()), entropy };
@@ -90,7 +91,7 @@ async fn prepared() -> SimDisk {
     disk.kill()
 }
 
-/// A node's day on `disk`, which may lie, or fail on the way. The process is still there at the end.
+/// Runs the workload on `disk`, which may drop syncs or fail. Returns the process still running.
 async fn day(disk: &SimDisk, fs: Arc<dyn FileSystem>, before_work: impl FnOnce()) -> (Past, Process) {
     let mut process = Process::start(fs).unwrap();
     before_work();
@@ -100,7 +101,7 @@ async fn day(disk: &SimDisk, fs: Arc<dyn FileSystem>, before_work: impl FnOnce()
     (worker.past, process)
 }
 
-/// Starts a node on what a crash left, and looks at everything.
+/// Starts a node on a crashed disk, and checks everything.
 async fn recover(disk: &SimDisk, past: &Past, after: usize) -> Result<(), String> {
     let fs = disk.file_system();
     let mut process = Process::start(Arc::clone(&fs))?;
@@ -117,7 +118,7 @@ async fn look(process: &mut Process, fs: &dyn FileSystem, past: &Past, after: us
     Look { ground: &process.ground, fs, past, after }.at_audit_chain().await
 }
 
-/// What one needs to see it again.
+/// Formats the details needed to reproduce a violation.
 fn evidence(violation: &str, disk: &SimDisk, past: &Past, after: usize) -> String {
     let ops = disk.ops();
     let tail: Vec<String> = ops
@@ -198,7 +199,7 @@ fn a_first_start_that_is_cut_short_starts_again() {
     });
 }
 
-/// One failing operation in a node's day, and what came after.
+/// Runs the workload with one failing operation, and checks the outcome.
 async fn fail(base: &SimDisk, injection: Injection) -> (bool, Result<(), String>) {
     let disk = base.kill();
     let fs = disk.file_system();
@@ -217,8 +218,7 @@ async fn fail(base: &SimDisk, injection: Injection) -> (bool, Result<(), String>
 async fn aftermath(disk: &SimDisk, process: &Process, past: &Past, fault: Fault) -> Result<(), String> {
     let (fs, after) = (disk.file_system(), usize::MAX);
     let struck = disk.ops().iter().position(|op| op.outcome == Outcome::Failed);
-    // A copy of the metadata that was not made is no loss; an upload that found the disk full at its sync is given up
-    // alone.
+    // A failed copy of the metadata is no loss. An upload whose sync finds the disk full is aborted alone.
     let of_the_store = |at: &usize| {
         let op = &disk.ops()[*at];
         let alone =
@@ -232,7 +232,7 @@ async fn aftermath(disk: &SimDisk, process: &Process, past: &Past, fault: Fault)
             }
         }
     }
-    // Reads go on, whatever became of writes.
+    // Reads keep working, even if writes do not.
     Look { ground: &process.ground, fs: &*fs, past, after }
         .at_content()
         .await
@@ -245,7 +245,7 @@ async fn aftermath(disk: &SimDisk, process: &Process, past: &Past, fault: Fault)
     Ok(())
 }
 
-/// Lets the first operation of a kind fail, then the next, until a day goes by without meeting the fault.
+/// Fails the first operation of a kind, then the next, until a run ends without reaching the fault.
 fn fail_each(kind: Option<OpKind>, fault: Fault, stride: usize) {
     block_on(async {
         let base = prepared().await;
@@ -291,7 +291,7 @@ fn a_disk_that_lies_about_a_sync_is_found_out() {
         (Lie::BlobNames, &["bytes are missing"][..]),
         (Lie::UploadBytes, &["other bytes"]),
         (Lie::Metadata, &["it may be"]),
-        // By which of both it is found depends on when the worker moved the events.
+        // Either check may catch it, depending on when the worker moved the events.
         (Lie::Audit, &["0 events tell of", "the audit log is broken"]),
     ];
     for (lie, evidence) in lies {

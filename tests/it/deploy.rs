@@ -1,4 +1,4 @@
-//! What `deploy/` offers, done as it says there.
+//! Tests of the deployments in `deploy/`, following their instructions.
 
 use std::path::Path;
 use std::process::{Command, Output};

@@ -1,5 +1,5 @@
-//! Flaws others shipped, each kept out by a test. `docs/security/flaws.md` maps every published id to one of these, to
-//! a test beside the code, or to the reason it can't apply yet; the test here keeps that table honest.
+//! Regression tests for vulnerabilities of other products. `docs/security/flaws.md` maps every published id to one of
+//! these, to a unit test, or to the reason it can't apply yet. The test here checks that table.
 
 mod authority;
 mod content;
@@ -14,12 +14,12 @@ use std::time::Duration;
 
 use tests::node::{PASSWORD, TestNode};
 
-/// A raw request on a connection of its own: what HTTP libraries would not send. Returns all that came back.
+/// Sends a raw request, such as HTTP libraries would not send, on its own connection. Returns all bytes received.
 fn raw(node: &TestNode, request: &[u8]) -> String {
     let mut stream = connect(node);
     stream.write_all(request).unwrap();
     let mut answer = Vec::new();
-    // A node that closes with unread input may reset: what came before counts.
+    // A node that closes with unread input may reset the connection. Keep the bytes received so far.
     let _ = stream.read_to_end(&mut answer);
     String::from_utf8_lossy(&answer).into_owned()
 }
@@ -34,7 +34,7 @@ fn status_of(answer: &str) -> u16 {
     answer.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap_or(0)
 }
 
-/// `admin:PASSWORD` as Basic wants it.
+/// `admin:PASSWORD`, encoded for Basic authentication.
 fn encoded() -> String {
     use base64::Engine as _;
     base64::prelude::BASE64_STANDARD.encode(format!("admin:{PASSWORD}"))
@@ -66,7 +66,7 @@ pub(crate) fn function_names(root: &Path) -> BTreeSet<String> {
     names
 }
 
-/// The published ids of the classes this issue answers for.
+/// The published ids of the classes that these tests cover.
 const IDS: &str = "CVE-2019-16097 CVE-2019-16919 CVE-2019-19023 CVE-2022-31666 CVE-2022-31667 CVE-2022-31668 CVE-2022-31669 \
 CVE-2022-31670 CVE-2022-31671 CVE-2024-22278 CVE-2020-29662 CVE-2019-19030 CVE-2020-13794 CVE-2022-46463 CVE-2026-31801 \
 CVE-2025-23208 CVE-2024-39897 CVE-2026-35172 CVE-2026-41888 CVE-2026-32589 pulp_container-1286 openshift-origin-9819 \

@@ -1,4 +1,4 @@
-//! Garbage collection beside pushes: it frees what nobody needs, and loses nothing anybody was promised.
+//! Garbage collection beside pushes: it frees unneeded data, and loses nothing that was acknowledged.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tests::node::{Setup, TestNode};
 use tests::web::Web;
 use tests::{push, wait};
 
-/// Leases short enough to be waited for, long enough for a push.
+/// Starts a node whose leases are short enough to wait for, and long enough for a push.
 fn impatient() -> TestNode {
     let config = "[gc]\nblob_lease = \"300ms\"\nexists_lease = \"300ms\"\ntrash_ttl = \"100ms\"\n";
     TestNode::with(Setup { config: config.into(), ..Setup::default() })
@@ -33,7 +33,7 @@ fn what_no_manifest_names_any_more_is_freed_and_the_rest_stays() {
     let loose = push::blob(&web, "shop/app", b"nobody ever names this");
     let before = status(&web)["counts"]["blobs"].as_u64().unwrap();
     web.send("DELETE", &format!("/v2/shop/app/manifests/{}", gone.digest), &[], &[]).expect(202);
-    // A dry run says what would go, and changes nothing.
+    // A dry run reports what would be deleted, and changes nothing.
     let planned = wait::until("garbage to be due", Duration::from_secs(20), || {
         let report = gc(&web, true);
         (report["freed"].as_u64() == Some(4)).then_some(report)
@@ -56,7 +56,7 @@ fn what_no_manifest_names_any_more_is_freed_and_the_rest_stays() {
         let trash = std::fs::read_dir(node.data().join("trash")).map(|entries| entries.count()).unwrap_or(0);
         (trash == 0).then_some(())
     });
-    // What was freed can be pushed again.
+    // Collected content can be pushed again.
     push::image(&web, "shop/app", "gone", "gone");
     assert_eq!(web.get("/v2/shop/app/manifests/gone").expect(200).body, gone.manifest);
 }
@@ -67,7 +67,7 @@ fn a_manifest_without_a_tag_is_no_garbage() {
     let web = node.admin();
     let image = push::image(&web, "shop/app", "only", "only");
     web.send("DELETE", "/v2/shop/app/manifests/only", &[], &[]).expect(202);
-    // Something else is due: once that is gone, this had its turn too.
+    // Push a loose blob. Once it is collected, GC has considered the others too.
     push::blob(&web, "shop/app", b"a loose blob");
     wait::until("garbage to be collected", Duration::from_secs(20), || {
         (gc(&web, false)["freed"].as_u64() > Some(0)).then_some(())
@@ -93,7 +93,7 @@ fn a_part_of_an_index_that_is_deleted_goes_with_the_index() {
     assert!(told.header("warning").contains(&digest_of(index.as_bytes())), "{told:?}");
     web.get("/v2/shop/app/manifests/part").expect(404);
     web.get(&path).expect(200);
-    // Something else is due: once that is gone, this had its turn too.
+    // Push a loose blob. Once it is collected, GC has considered the others too.
     push::blob(&web, "shop/app", b"a loose blob");
     wait::until("garbage to be collected", Duration::from_secs(20), || {
         (gc(&web, false)["freed"].as_u64() > Some(0)).then_some(())
@@ -124,8 +124,8 @@ fn a_blob_two_repositories_hold_stays_for_the_second() {
     web.get("/v2/other/app/manifests/1").expect(200);
 }
 
-/// Pushes images that share layers and deletes older ones; returns the digests left and how often it was told that a
-/// layer exists.
+/// Pushes images that share layers and deletes older ones. Returns the remaining digests, and counts in `told` how
+/// often a layer already existed.
 fn churn(web: &Web, worker: usize, rounds: usize, told: &AtomicU64) -> Vec<String> {
     let mut left: Vec<String> = Vec::new();
     for round in 0..rounds {
@@ -141,7 +141,7 @@ fn churn(web: &Web, worker: usize, rounds: usize, told: &AtomicU64) -> Vec<Strin
             push::blob(web, &repository, &shared);
         }
         let body = push::image_manifest(&config, &[&shared]).to_string().into_bytes();
-        // Told that the layer exists, or having pushed it just now: the manifest must be taken.
+        // The node reported the layer as present, or it was just pushed, so the manifest must be accepted.
         push::manifest(web, &repository, &format!("w{worker}"), &body).expect(201);
         left.push(format!("{repository}/manifests/{}", digest_of(&body)));
         if left.len() > 2 {
@@ -155,7 +155,7 @@ fn churn(web: &Web, worker: usize, rounds: usize, told: &AtomicU64) -> Vec<Strin
 #[test]
 fn pushes_beside_collections_lose_nothing() {
     let node = {
-        // Leases of the order of a push: collection comes as close as it may.
+        // Leases about as long as a push, so that collection races pushes as closely as it may.
         let config = "[gc]\nblob_lease = \"15s\"\nexists_lease = \"5s\"\ntrash_ttl = \"1ms\"\n";
         TestNode::with(Setup { config: config.into(), ..Setup::default() })
     };

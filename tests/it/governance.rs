@@ -1,5 +1,5 @@
-//! People, robots and what they may: what ends, ends at once; what one may not see can't be told from what is not there;
-//! secrets show nowhere; a quota is exact.
+//! Permissions of users and robots: revocation is immediate, forbidden and missing resources look alike, secrets never
+//! leak, and a quota is exact.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +12,7 @@ use tests::web::{Answer, Web};
 
 const PILOT: &str = "Passw0rd-of-the-pilot";
 
-/// Makes a person, by the administrator.
+/// Creates a user as the administrator.
 fn person(admin: &Web, name: &str) -> u64 {
     let user = json!({
         "username": name, "email": format!("{name}@shop.example"), "realname": name, "password": PILOT,
@@ -21,7 +21,7 @@ fn person(admin: &Web, name: &str) -> u64 {
     made.header("Location").rsplit('/').next().and_then(|id| id.parse().ok()).expect("a user has a number")
 }
 
-/// Makes a person a member of a project.
+/// Makes a user a member of a project.
 fn member(admin: &Web, project: &str, name: &str, role: u64) -> String {
     let body = json!({"role_id": role, "member_user": {"username": name}});
     let made = admin.post_json(&format!("/api/v2.0/projects/{project}/members"), &body).expect(201);
@@ -59,35 +59,35 @@ fn what_ends_a_right_ends_it_at_once_for_tokens_too() {
     let held = token(&web, "repository:shop/app:pull,push");
     assert_eq!(with_token(&node, &held, manifest), 200);
 
-    // A lesser role: the token goes on pulling and pushes no more.
+    // With a lesser role the token still pulls, but no longer pushes.
     put(&admin, &membership, &json!({"role_id": 3})).expect(200);
     let bearer = format!("Bearer {held}");
     let pushed = node.web().send("POST", "/v2/shop/app/blobs/uploads/", &[("Authorization", &bearer)], &[]);
     assert_eq!(pushed.status, 401);
     assert_eq!(with_token(&node, &held, manifest), 200);
-    // No role: neither the token nor the password.
+    // Without a role, neither the token nor the password works.
     delete(&admin, &membership).expect(200);
     assert_eq!(with_token(&node, &held, manifest), 401);
     assert!(matches!(web.get(manifest).status, 401 | 403));
     member(&admin, "shop", "ann", 3);
     assert_eq!(with_token(&node, &held, manifest), 200, "the account is the same");
-    // A new password ends what was logged in before.
+    // A new password ends earlier logins.
     let changed = json!({"new_password": "Passw0rd-of-tomorrow"});
     put(&admin, &format!("/api/v2.0/users/{ann}/password"), &changed).expect(200);
     assert_eq!(with_token(&node, &held, manifest), 401);
     web.get(manifest).expect(401);
     let web = node.web().signed_in("ann", "Passw0rd-of-tomorrow");
     let held = token(&web, "repository:shop/app:pull");
-    // Shut out: by token, by password, and no new token.
+    // A disabled user is rejected by token and by password, and gets no new token.
     put(&admin, &format!("/api/v2.0/mesh/users/{ann}/disabled"), &json!({"disabled": true})).expect(200);
     assert_eq!(with_token(&node, &held, manifest), 401);
     web.get(manifest).expect(401);
     web.get("/service/token?service=portolan").expect(401);
-    // Let in again: what was ended stays ended.
+    // Enabling the user again does not revive old tokens.
     put(&admin, &format!("/api/v2.0/mesh/users/{ann}/disabled"), &json!({"disabled": false})).expect(200);
     assert_eq!(with_token(&node, &held, manifest), 401);
     web.get(manifest).expect(200);
-    // Deleted, and one of the same name made: another account.
+    // A new user with the name of a deleted one is another account.
     let held = token(&web, "repository:shop/app:pull");
     delete(&admin, &format!("/api/v2.0/users/{ann}")).expect(200);
     assert_eq!(with_token(&node, &held, manifest), 401);
@@ -124,7 +124,7 @@ fn a_robot_does_what_it_was_given_and_nothing_after_its_end() {
     web.get(manifest).expect(200);
     assert_ne!(web.get("/v2/bank/app/manifests/1").status, 200);
     assert_ne!(web.send("POST", "/v2/shop/app/blobs/uploads/", &[], &[]).status, 202);
-    // Its token holds no more than it does, whatever it asks for.
+    // Its token grants no more than the robot has, whatever it requests.
     let held = token(&web, "repository:shop/app:pull,push,delete&scope=repository:bank/app:pull");
     assert_eq!(with_token(&node, &held, manifest), 200);
     assert_eq!(with_token(&node, &held, "/v2/bank/app/manifests/1"), 401);
@@ -139,7 +139,7 @@ fn a_robot_does_what_it_was_given_and_nothing_after_its_end() {
     delete(&admin, &format!("/api/v2.0/robots/{id}")).expect(200);
     web.get(manifest).expect(401);
     assert_eq!(with_token(&node, &held, manifest), 401);
-    // One of a project goes with it.
+    // A project's robot is deleted with the project.
     let (_, name, secret) = robot(&admin, "project", "again", &pulls("shop"));
     let web = node.web().signed_in(&name, &secret);
     web.get(manifest).expect(200);
@@ -177,7 +177,7 @@ fn nobody_makes_a_robot_that_may_more_than_they_do() {
     }
 }
 
-/// All of an answer that may tell two apart.
+/// Returns every part of a response by which a client could tell two apart.
 fn shape(answer: &Answer, hide: &str) -> (u16, BTreeSet<(String, String)>, String) {
     let clean = |text: &str| text.replace(hide, "NAME");
     let request = answer.header("X-Request-Id").to_owned();
@@ -239,7 +239,7 @@ fn one_who_logged_in_can_not_tell_absent_from_forbidden_either() {
             assert!(matches!(there.status, 401 | 403 | 404), "{method} {there:?}");
             assert_eq!(shape(&there, "there"), shape(&gone, "gone"), "{method}");
         }
-        // A mount from what one may not read begins an upload, as one from what is not there does.
+        // A mount from a forbidden source starts an upload, like one from a missing source.
         if web.get("/api/v2.0/users/current").status == 200 {
             let mount = |project: &str| {
                 let target = format!("/v2/eves/app/blobs/uploads/?mount={layer}&from={project}/app");
@@ -290,7 +290,7 @@ fn a_quota_is_exact_under_many_pushes_at_once() {
     assert_eq!(i64::try_from(done).unwrap(), fit, "{outcomes:?}");
     assert!(outcomes.iter().all(|status| matches!(status, 201 | 403)), "{outcomes:?}");
     assert_eq!(used(), each * (1 + fit));
-    // What is pushed again takes nothing; what is deleted makes room.
+    // Pushing the same content again uses no quota, and a delete frees it.
     push::manifest(&admin, "shop/app", "again", &first.manifest).expect(201);
     delete(&admin, &format!("/v2/shop/app/manifests/{}", first.digest)).expect(202);
     assert_eq!(used(), each * fit);
@@ -324,7 +324,7 @@ fn secrets_planted_everywhere_show_nowhere() {
     let current = ann.get("/api/v2.0/users/current").expect(200).json()["user_id"].as_u64().expect("an id");
     put(&ann, &format!("/api/v2.0/users/{current}/password"), &changed).expect(200);
     secrets.push("Canary-Yy8-of-tomorrow".into());
-    // Everything that can be read, by who may read everything.
+    // Read everything as the administrator.
     let document = admin.get("/api/v2.0/mesh/openapi.json").expect(200).json();
     let mut places = vec![("log".to_owned(), node.log()), ("metrics".into(), node.web().get("/metrics").text())];
     let values = [
@@ -395,7 +395,7 @@ fn the_command_line_says_why_someone_is_denied() {
         assert_eq!((ended, &may), (Some(code), &json!(allowed)), "{action}: {steps}");
         assert!(steps.contains(says), "{action}: {steps}");
         assert_eq!(asked(action), (may, steps), "{action}: the command line says what the interface says");
-        // And what happens is what was said.
+        // The actual outcome matches the explanation.
         let web = node.web().signed_in("ann", PILOT);
         let done = match action {
             "pull" => web.get("/v2/shop/app/manifests/1").status == 200,

@@ -1,4 +1,4 @@
-//! What scripts, engines and strangers do every day, at a real node.
+//! Everyday use of a real node by scripts, engines and anonymous clients.
 
 use tests::node::{Setup, TestNode};
 use tests::{process, push, wait};

@@ -1,14 +1,13 @@
-//! The house keeps its shape: imports point one way, and `protocol` stays pure.
+//! Architecture tests: imports point one way, and `protocol` stays pure.
 //!
-//! Read from the sources and manifests themselves, so that the picture in `docs/architecture.md` can't drift from the
-//! code.
+//! They read the sources and manifests, so that the picture in `docs/architecture.md` can't drift from the code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Rooms of `node`, by floor. An import goes to a lower floor, or stays in its room.
+/// The modules of `node`, by layer. An import goes to a lower layer, or stays in its module.
 const FLOORS: &[&[&str]] = &[
     &["http", "cli"],
     &["registry"],
@@ -25,7 +24,7 @@ const FLOORS: &[&[&str]] = &[
     &["cost", "egress"],
 ];
 
-/// What each package may depend on within the workspace.
+/// The workspace packages that each package may depend on.
 const PACKAGES: &[(&str, &[&str])] = &[
     ("protocol", &[]),
     ("mesh", &["protocol"]),
@@ -41,7 +40,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("tests", &["protocol", "mesh", "node", "signatures", "simulations"]),
 ];
 
-/// Every crate `protocol` may be built from. A new one is a decision, not an accident.
+/// Every crate that `protocol` may be built from, so that adding one is deliberate.
 const PROTOCOL_TREE: [&str; 46] = [
     "allocator-api2",
     "arrayvec",
@@ -98,7 +97,7 @@ fn root() -> PathBuf {
 fn sources(dir: &Path, into: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).expect("a source folder") {
         let path = entry.expect("an entry").path();
-        // The console is no Rust, and the build script is in no room.
+        // The console is not Rust, and the build script is in no module.
         if path.ends_with("node/ui") || path.ends_with("node/build.rs") {
             continue;
         }
@@ -110,7 +109,8 @@ fn sources(dir: &Path, into: &mut Vec<PathBuf>) {
     }
 }
 
-/// Every source file of the node, with its room. Every crate but `ground`, `services` and `node` is one room.
+/// Returns every source file of the node with its top-level module. Every crate but `ground`, `services` and `node`
+/// counts as one module.
 fn node_sources() -> Vec<(String, PathBuf)> {
     let (node, mut files) = (root().join("node"), Vec::new());
     sources(&node, &mut files);
@@ -126,7 +126,7 @@ fn floor_of(room: &str) -> Option<usize> {
     FLOORS.iter().position(|rooms| rooms.contains(&room))
 }
 
-/// The rooms a source names by `crate::room`, comments left out.
+/// Returns the top-level modules that a source names by `crate::`, ignoring comments.
 fn rooms_named(text: &str) -> BTreeSet<String> {
     let mut named = BTreeSet::new();
     for line in text.lines().filter(|line| !line.trim_start().starts_with("//")) {
@@ -161,7 +161,7 @@ fn upward_edges(room: &str, text: &str) -> Vec<String> {
 fn imports_within_the_node_go_down_only() {
     let mut wrong = Vec::new();
     for (room, file) in node_sources() {
-        // A test of a lower room may use what stands above it. In a crate of one room, `crate::` stays in the room.
+        // Tests may use higher layers. In a crate that counts as one module, `crate::` stays within it.
         if file.to_string_lossy().ends_with("_tests.rs")
             || ["storage", "wire", "cli", "signatures", "scanners"].contains(&room.as_str())
         {
@@ -224,7 +224,7 @@ fn packages_depend_one_way() {
         for table in ["dependencies", "dev-dependencies", "build-dependencies"] {
             let Some(dependencies) = manifest.get(table).and_then(toml::Value::as_table) else { continue };
             for name in dependencies.keys().filter(|name| all.contains(name.as_str())) {
-                // The node's own tests may stand on the simulated world.
+                // The node's own tests may depend on the simulations.
                 let for_tests = table == "dev-dependencies" && name == "simulations";
                 assert!(allowed.contains(&name.as_str()) || for_tests, "{package} must not depend on {name}");
             }

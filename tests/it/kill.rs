@@ -1,9 +1,9 @@
 //! kill -9 at many points: nothing acknowledged is lost, and no tag dangles.
 //!
-//! The node runs on a disk that kills its process at a chosen change (`tests/killed`): named kinds and places first, then
-//! changes and moments drawn from a seed. One data directory lives through all of it, so recovery is killed too, and what
-//! was acknowledged in the first round must still be there after the last. The page cache survives a killed process, so
-//! this shows the restart; power cuts are shown in `crash.rs`.
+//! The node runs on a disk that kills its process at a chosen change (`tests/killed`): named kinds and places first,
+//! then changes and moments drawn from a seed. All rounds use one data directory, so recovery is killed too, and writes
+//! acknowledged in the first round must survive the last. The page cache survives a killed process, so this tests the
+//! restart. Power cuts are tested in `crash.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -37,25 +37,26 @@ const POINTS: [&str; 15] = [
     "rename snapshots",
 ];
 
-/// Rounds between two looks at everything ever acknowledged; in between, at what is new.
+/// Rounds between two checks of everything ever acknowledged. The others check only new data.
 const FULL_CHECK: usize = 20;
 
-/// What the client knows for certain, and what it can't know because the answer never came.
+/// The client's knowledge: acknowledged state, and writes that got no response.
 #[derive(Default)]
 struct Known {
-    /// What each tag may name: the last acknowledged push and every later one without an answer. `None`: deleted.
+    /// The possible values of each tag: the last acknowledged push and every later one without a response. `None` means
+    /// deleted.
     tags: BTreeMap<String, Vec<Option<String>>>,
     /// Manifests acknowledged and not deleted since, with their blobs.
     images: BTreeMap<String, Vec<String>>,
-    /// Those of them not looked at since.
+    /// Those of them that have not been checked yet.
     fresh: BTreeSet<String>,
-    /// Manifests whose delete was asked for.
+    /// Manifests whose delete was requested.
     deleted: Vec<String>,
     acknowledged: usize,
 }
 
 impl Known {
-    /// Notes an answer, or its absence.
+    /// Records a push and whether it got a response.
     fn note_push(&mut self, tag: &str, digest: &str, blobs: Vec<String>, answered: bool) {
         let may = self.tags.entry(tag.to_owned()).or_insert_with(|| vec![None]);
         if answered {
@@ -82,8 +83,8 @@ impl Known {
     }
 }
 
-/// One client's work until the node is gone: pushes over old and new tags, deletes, GC, snapshots.
-/// Returns whether the node was there to the end.
+/// Runs one client until the node dies: pushes over old and new tags, deletes, GC and snapshots. Returns whether the
+/// node survived.
 fn work(web: &Web, rng: &mut Rng, known: &mut Known, round: usize) -> bool {
     for step in 0..40 {
         let seed = format!("round {round} step {step}");
@@ -176,7 +177,7 @@ fn check(node: &TestNode, known: &mut Known, full: bool, context: &str) {
         if let Some(digest) = &named {
             whole(&web, digest, &got, context);
         }
-        // What it names now is what it names, until someone moves it.
+        // From now on the tag must keep this value until it is moved.
         *may = vec![named];
     }
     let listed = web.get("/v2/kill/app/tags/list?n=1000");
@@ -199,7 +200,7 @@ fn whole(web: &Web, digest: &str, manifest: &Answer, context: &str) {
     }
 }
 
-/// The point of a round: named ones first, then any change, then a moment of the client's choosing.
+/// Returns the kill point of a round: named ones first, then any change, then a moment that the client chooses.
 fn point(round: usize, rng: &mut Rng) -> String {
     let after = if rng.chance(0.5) { " after" } else { "" };
     if round < POINTS.len() * 2 {
@@ -254,7 +255,7 @@ fn kills_lose_nothing_acknowledged() {
         known.acknowledged,
         known.images.len()
     );
-    // Nothing of all this is left to be found damaged.
+    // A scrub must find no damage after all this.
     let scrub = node.admin().send("POST", "/api/v2.0/mesh/node/scrub", &[], &[]).expect(200).json();
     assert_eq!((scrub["quarantined"].as_u64(), scrub["missing"].as_u64()), (Some(0), Some(0)), "{scrub}");
     node.stop();

@@ -1,4 +1,4 @@
-//! Stories against a whole node, told with real clients. One binary, one module per story; owns nothing.
+//! End-to-end tests of whole nodes with real clients, in one binary with a module per subject.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -33,7 +33,7 @@ use serde_json::Value;
 use tests::node::{Setup, TestNode};
 use tests::{port, push, wait};
 
-/// Until sites know of each other, or of what one of them said: many times what it takes.
+/// The timeout for sites to learn of each other or of a record, many times the usual time.
 pub(crate) const SOON: Duration = Duration::from_secs(120);
 
 pub(crate) fn setup(join: Option<String>) -> Setup {
@@ -52,7 +52,7 @@ pub(crate) fn invite(node: &TestNode, site: &str, more: &[&str]) -> String {
     said(node, &[&["mesh", "invite", site], more].concat())["token"].as_str().unwrap().to_owned()
 }
 
-/// What a node knows of a site.
+/// Returns a node's entry for a site.
 pub(crate) fn site(node: &TestNode, name: &str) -> Option<Value> {
     let sites = said(node, &["mesh", "sites"]);
     sites.as_array()?.iter().find(|site| site["site"] == name).cloned()
@@ -75,7 +75,7 @@ pub(crate) fn tags(node: &TestNode, repository: &str) -> Vec<String> {
     tags.iter().filter_map(|tag| tag.as_str().map(str::to_owned)).collect()
 }
 
-/// Until the mesh's administrator is let in at an authority that has just joined.
+/// Waits until the mesh's administrator can log in at an authority that has just joined.
 pub(crate) fn until_administered(node: &TestNode) {
     wait::until("the administrator", SOON, || (node.admin().get("/v2/").status == 200).then_some(()));
 }
@@ -94,7 +94,7 @@ fn three_sites_are_one_mesh_until_one_of_them_is_out() {
     }
     assert_eq!(site(&third, "shop-2").unwrap()["labels"]["region"], "north");
 
-    // What one says the others hear.
+    // A push at one site reaches the others.
     push::image(&first.admin(), "library/app", "1", "app");
     for node in [&second, &third] {
         wait::until("the tag", SOON, || (tags(node, "library/app") == ["1"]).then_some(()));
@@ -105,18 +105,18 @@ fn three_sites_are_one_mesh_until_one_of_them_is_out() {
         wait::until("the project", SOON, || has_project(node, "of-shop-2").then_some(()));
     }
 
-    // Who may not administer is told so, and nothing is written that would not count.
+    // A site that may not administer gets an error, and writes no void record.
     let refused = third.cli(&["project", "create", "of-shop-3"]);
     assert!(!refused.succeeded() && refused.everything().contains("at an authority"), "{refused:?}");
 
-    // One that was away hears what it missed, without its invitation.
+    // A site that was down catches up, without its invitation.
     second.kill9();
     push::image(&first.admin(), "library/app", "2", "app two");
     second.setup_mut().environment.clear();
     second.restart();
     wait::until("the missed tag", SOON, || (tags(&second, "library/app") == ["1", "2"]).then_some(()));
 
-    // One that fell into other hands is cut off everywhere, and nothing it says later counts.
+    // A compromised site is cut off everywhere, and its later records are void.
     let out = first.cli(&["mesh", "revoke", "shop-3", "--yes"]);
     assert!(out.succeeded(), "{out:?}");
     for node in [&first, &second] {
@@ -170,7 +170,7 @@ fn what_a_site_is_not_for_it_never_hears_of() {
     assert!(!listed.contains("plant"), "{listed}");
 }
 
-/// A site of which nothing is reached but, where there is one, its HTTPS port.
+/// Configures a site that is reachable only at its HTTPS port, if it has one.
 fn walled_in(tls: bool, join: Option<String>) -> Setup {
     let mut setup = setup(join);
     setup.config.push_str("advertise = \"127.0.0.1:1\"\n");
@@ -180,7 +180,7 @@ fn walled_in(tls: bool, join: Option<String>) -> Setup {
 #[test]
 fn a_site_is_a_peer_and_a_registry_on_one_https_port() {
     let mut first = TestNode::with(walled_in(true, None));
-    // The port is known once it has been taken.
+    // The port is known only once it is bound.
     let https = first.registry().host;
     first.stop();
     first.setup_mut().environment.push(("PORTOLAN__MESH__HTTPS".to_owned(), https.clone()));
@@ -196,7 +196,7 @@ fn a_site_is_a_peer_and_a_registry_on_one_https_port() {
     assert_eq!(tags(&first, "library/app"), ["1"]);
 }
 
-/// An image whose layer is larger than what travels in one piece, or is held back at its end.
+/// Pushes an image whose layer is larger than one transfer chunk, and than the tail that is held back.
 fn large_image(node: &TestNode, repository: &str, tag: &str) -> (Vec<u8>, String) {
     let web = node.admin();
     let layer: Vec<u8> = (0..3_000_000_u32).flat_map(|n| (n.wrapping_mul(2_654_435_761) >> 24).to_le_bytes()).collect();
@@ -230,11 +230,11 @@ fn an_image_comes_from_any_site_that_has_it() {
     let part = second.web().send("GET", &blob, &[("Range", "bytes=5000000-5000009")], &[]).expect(206);
     assert_eq!(part.body, layer[5_000_000..5_000_010]);
     assert!(second.web().get(&blob).expect(200).body == layer);
-    // The site it came from is gone: another has it by now.
+    // The origin site is down, but another has the image by now.
     second.await_kept();
     first.kill9();
     assert!(third.web().get(&blob).expect(200).body == layer);
-    // What nobody else has yet can't be had, and comes when its site is back.
+    // An image that no other site has yet is unavailable until its site is back.
     first.restart();
     let (layer, digest) = large_image(&first, "library/app", "2");
     wait::until("the manifest", SOON, || (second.web().get("/v2/library/app/manifests/2").status == 200).then_some(()));
@@ -286,13 +286,13 @@ fn a_site_that_was_killed_is_a_neighbour_again_though_its_old_links_look_alive()
         shops[0].kill9();
         push::image(&first.admin(), "library/app", round, round);
         shops[0].restart();
-        // Its own links are new ones: what others had from before is of no use to it.
+        // It opens new links, since the others' old ones are useless to it.
         wait::until("both others to be its neighbours", SOON, || (linked(&shops[0]) == 2).then_some(()));
         wait::until("what it missed", SOON, || {
             tags(&shops[0], "library/app").iter().any(|tag| tag == round).then_some(())
         });
     }
-    // One link each, whatever became of the old ones, and nobody holds them against it.
+    // Each has one link, whatever became of the old ones, and no peer penalizes the site for them.
     for node in [&first, &shops[1]] {
         wait::until("one link to each", SOON, || (linked(node) == 2).then_some(()));
         assert_eq!(site(node, "shop-2").unwrap()["blamed"], Value::Null);

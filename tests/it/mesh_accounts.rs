@@ -1,5 +1,5 @@
-//! Accounts in a mesh: people and programs log in where they belong, also when the site that knows them is gone; and what
-//! a site may not change itself others change for it.
+//! Accounts in a mesh: users and robots log in at their sites, also when the site that knows them is down, and a site
+//! forwards the changes that it may not make itself.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use crate::mesh::{SOON, has_project, invite, said, setup, site};
 
 pub(crate) const PILOT: &str = "Passw0rd-of-the-pilot";
 
-/// Makes something; gives back the number at the end of where it is.
+/// Creates a resource, and returns the id at the end of its location.
 #[track_caller]
 pub(crate) fn made(web: &Web, target: &str, body: &Value) -> u64 {
     let answer = web.post_json(&format!("/api/v2.0{target}"), body).expect(201);
@@ -37,7 +37,7 @@ pub(crate) fn appoint(web: &Web, project: &str, name: &str, role: u64) {
     );
 }
 
-/// Makes a robot that may pull in a project; its name and secret.
+/// Creates a robot that may pull in a project, and returns its name and secret.
 pub(crate) fn robot(web: &Web, project: &str) -> (String, String) {
     let access = json!([{ "resource": "repository", "action": "pull" }]);
     let permissions = json!([{ "kind": "project", "namespace": project, "access": access }]);
@@ -46,7 +46,7 @@ pub(crate) fn robot(web: &Web, project: &str) -> (String, String) {
     (made["name"].as_str().unwrap().to_owned(), made["secret"].as_str().unwrap().to_owned())
 }
 
-/// Whether a registry client is let in that way: by the password itself, and by a token for it.
+/// Whether a registry client can log in, both with the password and with a token for it.
 pub(crate) fn lets_in(node: &TestNode, name: &str, password: &str) -> bool {
     let web = node.web().signed_in(name, password);
     if web.get("/v2/").status != 200 {
@@ -66,7 +66,7 @@ fn until_shut_out(node: &TestNode, name: &str, password: &str) {
     wait::until(&format!("{name} to be shut out"), SOON, refused);
 }
 
-/// Whether any file below holds how this person's password is checked.
+/// Whether any file below `data` holds this user's password verifier.
 pub(crate) fn knows_password(data: &Path, name: &str) -> bool {
     let ends = format!(".{name}");
     let is_key = |rest: &[u8]| {
@@ -103,7 +103,7 @@ fn who_belongs_to_a_site_logs_in_there_also_when_it_is_alone() {
         said(&third, &["user", "list"]).to_string().contains("ann").then_some(())
     });
 
-    // A new password counts everywhere, and the old one nowhere.
+    // The new password works everywhere, and the old one nowhere.
     let new = "An0ther-of-the-pilot";
     put(&admin, &format!("/users/{ann}/password"), &json!({ "new_password": new })).expect(200);
     until_shut_out(&second, "ann", PILOT);
@@ -117,13 +117,13 @@ fn who_belongs_to_a_site_logs_in_there_also_when_it_is_alone() {
     assert!(lets_in(&second, "ann", new) && lets_in(&second, "ben", PILOT) && lets_in(&second, &till, &secret));
     assert!(!lets_in(&second, "ann", PILOT) && !lets_in(&second, "admin", tests::node::PASSWORD));
 
-    // Who is shut out is out wherever that is heard.
+    // A disabled user is rejected at every site that has received the change.
     first.restart();
     put(&first.admin(), &format!("/mesh/users/{ben}/disabled"), &json!({ "disabled": true })).expect(200);
     until_shut_out(&second, "ben", PILOT);
     assert!(lets_in(&second, "ann", new));
 
-    // Who is not for the project never heard how its people are known.
+    // A site without the project never received the credentials of its users.
     second.stop();
     third.stop();
     assert!(knows_password(&second.data(), "ann") && !knows_password(&second.data(), "admin"));
@@ -156,19 +156,19 @@ fn a_password_is_known_where_it_is_said_that_its_person_logs_in() {
     ship.setup_mut().environment.clear();
     ship.restart();
 
-    // Fewer sites than before: where one was let in, that is forgotten.
+    // A site that is removed from a user's login sites forgets the credentials.
     said(&first, &["user", "login-at", "ben", "shop"]);
     until_shut_out(&ship, "ben", PILOT);
     until_let_in(&shop, "ben", PILOT);
 
-    // More of them, by a label that a site gets later; and an administrator, who logs in at no such site else.
+    // More sites, by a label that a site gets later. Also an administrator, who otherwise can't log in at such a site.
     assert!(!lets_in(&ship, "admin", tests::node::PASSWORD));
     said(&first, &["mesh", "label", "ship", "region=shore"]);
     said(&first, &["user", "login-at", "admin", "ship"]);
     until_let_in(&ship, "ann", PILOT);
     until_let_in(&ship, "admin", tests::node::PASSWORD);
 
-    // A ship that leaves the mesh goes on with its people.
+    // A ship that leaves the mesh keeps its users.
     assert!(ship.cli(&["mesh", "leave", "--yes"]).succeeded());
     wait::until("the farewell", SOON, || (site(&first, "ship")?["standing"] == "ended").then_some(()));
     assert!(lets_in(&ship, "ann", PILOT) && !lets_in(&ship, "ben", PILOT));
@@ -201,7 +201,7 @@ fn a_site_does_not_hear_the_name_of_a_private_project_it_is_not_for() {
     let mut hangar = TestNode::with(setup(Some(invite(&first, "hangar", &["--project", "zeppelin"]))));
     push::image(&first.admin(), "zeppelin/engine", "1", "secret");
     wait::until("the project where it belongs", SOON, || has_project(&hangar, "zeppelin").then_some(()));
-    // The grant that says what the other site is for has come here, too.
+    // The grant that lists the other site's projects has arrived here too.
     wait::until("word of the other site", SOON, || site(&shop, "hangar"));
     wait::until("the project of this one", SOON, || has_project(&shop, "team").then_some(()));
     shop.stop();
@@ -223,7 +223,7 @@ fn what_a_site_may_not_change_an_authority_changes_for_who_may() {
     let second = TestNode::with(setup(Some(invite(&first, "shop", &["--project", "team*"]))));
     until_let_in(&second, "ann", PILOT);
 
-    // Who administers a project does so from any site, and finds it done there.
+    // A project's administrator can work from any site, and sees the result there.
     let ann = second.web().signed_in("ann", PILOT);
     appoint(&ann, "team", "ben", 2);
     wait::until("the new member", SOON, || {
@@ -236,12 +236,12 @@ fn what_a_site_may_not_change_an_authority_changes_for_who_may() {
         wait::until("the log", SOON, || log_has(node, &["ann", "/projects/team/members"]).then_some(()));
     }
 
-    // Rights are worked out where it is done.
+    // The site that makes the change checks the rights.
     let ben = second.web().signed_in("ben", PILOT);
     let member = json!({ "role_id": 1, "member_user": { "username": "ben" } });
     ben.post_json("/api/v2.0/projects/team/members", &member).expect(403);
 
-    // A site that is not for a project does not learn by this that there is one.
+    // This does not reveal a project's existence to a site without it.
     let sites = said(&first, &["mesh", "sites"]);
     let main = sites.as_array().unwrap().iter().find(|site| site["here"] == true).unwrap()["site"].clone();
     let main = main.as_str().unwrap().to_owned();
@@ -268,11 +268,11 @@ fn what_a_site_may_not_change_an_authority_changes_for_who_may() {
     }
     assert!(!log_has(&second, &["/projects/press"]) && !log_has(&second, &["/users/1/password"]));
 
-    // The word of the site alone does not count: who sits at it has no account elsewhere.
+    // The site's identity alone is not enough: its local operator has no account elsewhere.
     let refused = second.cli(&["project", "create", "team-three"]);
     assert!(!refused.succeeded() && refused.everything().contains("at an authority"), "{refused:?}");
 
-    // With nobody there who could, nothing is done, and that is said.
+    // Without a reachable site that could make the change, the request fails and changes nothing.
     first.kill9();
     let answer = ann.post_json("/api/v2.0/projects", &json!({ "project_name": "team-four" })).expect(503);
     assert!(answer.text().contains("administers the mesh") && !answer.header("retry-after").is_empty());
@@ -409,7 +409,7 @@ fn any_site_is_administered_from_any_other() {
     assert!(first.cli(&["--site", "shop", "gc"]).succeeded());
     wait::until("the log", SOON, || log_has(&second, &["operator", "/mesh/node/gc"]).then_some(()));
 
-    // From a site that administers nothing it takes an account, and reaches others by an authority's word.
+    // A site that administers nothing needs an account, and reaches other sites through an authority.
     let password = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(password.path(), PILOT).unwrap();
     let admin = first.admin();
@@ -447,7 +447,7 @@ fn tags_of_a_project_with_a_home_are_committed_there() {
     let knows_home = || (ann.get("/api/v2.0/projects/team").json()["metadata"]["tag_home"] == main).then_some(());
     wait::until("the home at the other site", SOON, knows_home);
 
-    // The home has the bytes, the other site the tag that somebody wants.
+    // The home has the bytes, and the other site has the requested tag.
     push::image(&admin, "team/app", "1", "app");
     push::image(&ann, "team/app", "2", "app");
     for web in [&ann, &admin] {

@@ -1,15 +1,16 @@
-//! No two types that cross the border of a room share a name.
+//! No two types that cross a module boundary share a name.
 //!
-//! A type crosses a border when product code of another room names it. The types of `wire` are left out: they have the
-//! names of the API's schemas. The sources are read as `rustfmt` writes them; types that a macro defines are not seen.
+//! A type crosses a boundary when product code of another top-level module names it. The types of `wire` are left out:
+//! they have the names of the API's schemas. The sources are read as `rustfmt` writes them; types that a macro defines
+//! are not seen.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-/// Crates in which each top-level module is a room.
+/// Crates in which each top-level module has its own boundary.
 const CRATES_OF_ROOMS: [&str; 5] = ["protocol", "mesh", "node/ground", "node/services", "node"];
-/// Crates that are one room each.
+/// Crates that count as one module each.
 const CRATES_OF_ONE_ROOM: [&str; 5] = ["node/storage", "node/signatures", "node/scanners", "node/cli", "node/wire"];
 
 #[derive(Default)]
@@ -107,7 +108,7 @@ impl Sources {
         })
     }
 
-    /// The full paths of the types that cross a border, by name.
+    /// The full paths of the types that cross a boundary, by name.
     fn crossing_types(&self) -> BTreeMap<String, BTreeSet<String>> {
         let mut types = BTreeMap::<_, BTreeSet<_>>::new();
         for (module, path) in &self.mentions {

@@ -1,4 +1,4 @@
-//! Looking after a node: scrub, snapshots, rebuilding the index, a full disk, start and drain, the command line.
+//! Operating a node: scrub, snapshots, rebuilding the index, a full disk, start and drain, the command line.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -72,7 +72,7 @@ fn the_index_is_built_again_from_a_snapshot_and_the_blobs() {
     }
     let layer = digest_of(&new.layers[0]);
     assert_eq!(web.get(&format!("/v2/lost-found/recovered/blobs/{layer}")).expect(200).body, new.layers[0]);
-    // What came back can be given its place again without sending a byte.
+    // A recovered blob can be mounted back without sending a byte.
     let mount = format!("/v2/shop/app/blobs/uploads/?mount={layer}&from=lost-found/recovered");
     web.send("POST", &mount, &[], &[]).expect(201);
 }
@@ -97,7 +97,7 @@ fn the_index_is_built_again_from_the_blobs_alone() {
 struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
-    /// `None`, and the story is named as skipped, where a test may not mount.
+    /// Mounts it, or skips the test and returns `None` if mounting is not allowed.
     fn mount(size: &str) -> Option<Self> {
         let folder = tempfile::tempdir().unwrap();
         let mounted = Command::new(tools::require("mount"))
@@ -152,7 +152,7 @@ fn on_a_full_disk_pulls_deletes_and_collection_work_and_uploads_are_refused() {
     assert_eq!(refused.status, 503, "{}", refused.text());
     assert!(!refused.header("Retry-After").is_empty());
     assert!(pushed.len() > 20, "refused too early: {}", pushed.len());
-    // The rest of the disk is taken by someone else, to the last byte.
+    // Another program fills the rest of the disk, to the last byte.
     let filler = disk.path().join("filler");
     let mut file = fs::File::create(&filler).unwrap();
     while file.write_all(&[0; 4096]).is_ok() {}
@@ -160,7 +160,7 @@ fn on_a_full_disk_pulls_deletes_and_collection_work_and_uploads_are_refused() {
     assert_eq!(web.get("/v2/shop/app/manifests/kept").expect(200).body, kept.manifest);
     let bytes = web.get(&format!("/v2/shop/app/blobs/{}", digest_of(&pushed[3]))).expect(200).body;
     assert_eq!(bytes, pushed[3]);
-    // Deletes and collection commit: the ballast gives them room.
+    // Deletes and collection commit, because the ballast frees space for them.
     for layer in &pushed {
         web.send("DELETE", &format!("/v2/shop/app/blobs/{}", digest_of(layer)), &[], &[]).expect(202);
     }
@@ -192,7 +192,7 @@ fn a_stop_lets_running_requests_finish_and_a_second_one_does_not_wait() {
             "PATCH {path} HTTP/1.1\r\nHost: x\r\nAuthorization: Basic {basic}\r\nContent-Length: 10\r\nExpect: 100-continue\r\n\r\n"
         );
         stream.write_all(head.as_bytes()).unwrap();
-        // The node has the request in hand once it asks for the body.
+        // The node is handling the request once it asks for the body.
         let mut answer = [0; 12];
         stream.read_exact(&mut answer).unwrap();
         assert_eq!(&answer, b"HTTP/1.1 100");
@@ -336,7 +336,7 @@ fn health_and_metrics_tell_what_is_going_on() {
 fn a_listener_of_its_own_serves_telemetry() {
     let node =
         TestNode::with(Setup { config: "[http]\ntelemetry_listen = \"127.0.0.1:0\"\n".into(), ..Setup::default() });
-    // On the main listener there is none of it then, but for the probes the story's own kit waits on.
+    // The main listener then serves none of it, except the probes that the test kit waits on.
     node.web().get("/metrics").expect(404);
     let listed = node.admin().get("/api/v2.0/mesh/node/status").expect(200).json();
     let addresses = listed["listen"].as_array().unwrap();

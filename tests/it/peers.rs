@@ -1,5 +1,5 @@
-//! Evil peers and evil upstreams have their tests beside the code; here `docs/security/peers.md` and `upstreams.md`, which name
-//! them, are kept honest.
+//! Checks that the tests named in `docs/security/peers.md` and `upstreams.md` exist. Those tests of malicious peers and
+//! upstreams are beside the code.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::flaws::function_names;
 
-/// What a peer may try, as issue 6 lists it; introductions stand in place of relays.
+/// The attacks that a peer may try. Introductions take the place of relays.
 const CASES: &str = "no grant, lapsed grant, revoked grant, foreign grant, widened grant, stolen grant or certificate, \
 another's key, forged signature, replayed frame, far-future time, equivocation, deeply nested frames, frame floods, \
 slow reader, never-ending stream, stream exhaustion, memory balloon, wrong scope asked, wrong scope offered, \
@@ -15,7 +15,7 @@ hash of a private record probed, false reconciliation answers, void records by t
 stale trust scope, downgrade of protocol version, 0-RTT replay, identity misbinding, libp2p peer without grant, \
 mdns spoof, relay abuse, token for another site";
 
-/// What an upstream may try, as issue 7 lists it, by the first words of each row.
+/// The attacks that an upstream may try, by the first words of each row.
 const UPSTREAMS: &str = "realm on another host, realm on a private address, redirect with credentials to another host, \
 redirect loop, redirect to link-local, scheme downgrade, wrong digest, short body, endless body, slow drip, stall before headers, \
 stall in the middle, reset in the middle, duplicate headers, header flood, wrong or missing digest header, wrong media type, \
@@ -40,7 +40,7 @@ fn every_way_an_upstream_can_be_evil_has_its_test() {
     }
 }
 
-/// The cases of a table, each of whose rows names tests that there are.
+/// Returns the cases of a table, and checks that each row names existing tests.
 fn tested(table: &str) -> BTreeSet<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let table = fs::read_to_string(root.join(table)).unwrap();

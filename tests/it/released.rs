@@ -1,6 +1,7 @@
-//! Data that a released version stored opens whole, in place and by way of a back-up.
+//! Data that a released version stored opens completely, in place and through a back-up.
 //!
-//! Each folder of `tests/released` has a data directory that the version of its name wrote, and the answers it gave.
+//! Each folder of `tests/released` has a data directory that the version of its name wrote, and that version's
+//! responses.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +16,7 @@ fn previous() -> PathBuf {
     std::env::var_os("PORTOLAN_PREVIOUS").expect("PORTOLAN_PREVIOUS names a binary").into()
 }
 
-/// Whether today's answer has all that the recorded one had; it may have more fields.
+/// Whether today's response includes all of the recorded one. It may have more fields.
 fn includes(today: &Value, recorded: &Value) -> bool {
     match (today, recorded) {
         (Value::Object(today), Value::Object(recorded)) => {

@@ -1,4 +1,4 @@
-//! What was acknowledged survives the node: killed at once, stopped in order, in the middle of an upload.
+//! Acknowledged writes survive a kill, an orderly stop, and an interrupted upload.
 
 use std::{io::Write as _, net::TcpStream, time::Duration};
 
@@ -15,7 +15,7 @@ use tests::{
 const NAME: &str = "shop/till/app:1.0";
 const OCTETS: (&str, &str) = ("Content-Type", "application/octet-stream");
 
-/// The main story: what one engine pushed, another one pulls from the killed and restarted node, digest for digest.
+/// An image that one engine pushed is pulled by another from the killed and restarted node, digest for digest.
 #[test]
 fn an_image_survives_kill_9_between_two_engines() {
     if !tools::present(&PROGRAMS) {
@@ -72,7 +72,7 @@ fn every_acknowledged_change_survives_kill_9() {
     assert_eq!(crane.digest("shop/till/app:latest"), images().single.digest);
 }
 
-/// The polite signal ends the node in order, and the next start finds everything.
+/// SIGTERM stops the node in order, and the next start finds everything.
 #[test]
 fn an_orderly_stop_loses_nothing() {
     if !tools::present(&[crane::PROGRAM]) {
@@ -140,7 +140,7 @@ fn a_chunk_out_of_order_does_no_harm() {
     upload.finish(&admin, &location);
 }
 
-/// An upload session seen by its client. The largest layer of the real image is what goes up.
+/// The client's side of an upload session. It uploads the largest layer of the real image.
 struct Upload {
     content: Vec<u8>,
     digest: String,
@@ -188,7 +188,7 @@ impl Upload {
         connection.shutdown(std::net::Shutdown::Both).expect("the connection ends");
     }
 
-    /// Where the session goes on, and from which offset.
+    /// Returns the session's next location and offset.
     fn status(&self, web: &Web, location: &str) -> (String, usize) {
         self.try_status(web, location).expect("the session is there")
     }

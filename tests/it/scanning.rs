@@ -52,7 +52,8 @@ fn document(node: &TestNode, digest: &str, kind: &str) -> Value {
     node.admin().get(&format!("/v2/library/app/blobs/{}", manifest["layers"][0]["digest"].as_str().unwrap())).json()
 }
 
-/// Real Trivy behind a script that notes each command, and that waits before reading an image while a file `hold` exists.
+/// Real Trivy behind a script that logs each command, and that waits before reading an image while a file `hold`
+/// exists.
 struct WatchedTrivy(tempfile::TempDir);
 
 impl WatchedTrivy {
@@ -129,7 +130,7 @@ fn images_are_scanned_on_push_and_matched_again_without_their_layers() {
     let unchanged = until_found(&node, "library/app:debian", json!({ "low": 1 }));
     let read = trivy.calls("image").len();
 
-    // What is no database leaves the old one in place.
+    // An invalid database leaves the old one in place.
     let rubbish = trivy.0.path().join("rubbish").display().to_string();
     process::output("sh", &["-c", "seq 9999 | gzip >\"$0\"", &rubbish]);
     scanning::push(&node, &rubbish, DATABASE);

@@ -1,5 +1,5 @@
-//! Registries as they are, asked by `node::proxy`: Debian's `docker-registry`, open and with a password, and another
-//! Portolan, whose token service gives out tokens.
+//! `node::proxy` against real registries: Debian's `docker-registry`, open and with a password, and another Portolan
+//! with its token service.
 
 use std::fs;
 use std::path::Path;
@@ -22,7 +22,7 @@ use tests::{port, tools};
 use tokio::runtime::Runtime;
 
 const PROGRAM: &str = "docker-registry";
-/// ann:secret, as bcrypt has it.
+/// `ann:secret` as an htpasswd entry.
 const LOGINS: &str = "ann:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n";
 
 /// A `docker-registry` with a directory of its own; with `logins` it wants a password.
@@ -63,7 +63,7 @@ fn upstream(base: &str, login: Option<(&str, &str)>) -> UpstreamClient {
     UpstreamClient::new(terms, seams).unwrap()
 }
 
-/// Pulls an image by its tag, a layer of it in two parts, and looks at the lists.
+/// Pulls an image by its tag and a layer of it in two parts, and checks the lists.
 async fn everything_comes(upstream: &UpstreamClient, name: &str, image: &PushedImage) {
     let name: RemoteName = name.parse().unwrap();
     let latest: Reference = "3".parse().unwrap();

@@ -1,11 +1,12 @@
 //! The node's own program on a disk that kills it.
 //!
-//! The file system the node is given counts every change it makes to the disk and ends the process with SIGKILL at one of
-//! them, as `PORTOLAN_KILL_AT` says: `any:N` at the Nth change of any kind, `KIND AREA:N` at the Nth of that kind and
-//! place, for example `rename blobs:2` or `sync meta:7`. A trailing `after` strikes when the change is done instead of
-//! before it. Counting starts when the node has told its address, unless `from-start` stands in front.
+//! The node's file system counts every change to the disk, and ends the process with SIGKILL at the one that
+//! `PORTOLAN_KILL_AT` selects: `any:N` at the Nth change of any kind, `KIND AREA:N` at the Nth of that kind and place,
+//! for example `rename blobs:2` or `sync meta:7`. A trailing `after` kills after the change instead of before it.
+//! Counting starts when the node has published its address, or at once with a leading `from-start`.
 //!
-//! Everything else is the node as it ships: what kills it stands behind the seam and in this program only.
+//! Everything else is the node as it ships: the fault injection is behind the file system trait, and only in this
+//! program.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,7 +26,7 @@ fn main() -> ExitCode {
     node::cli::main(&node::app::host(world))
 }
 
-/// Where and when to strike.
+/// The change at which to kill the process.
 #[derive(Debug)]
 struct Trigger {
     what: String,
@@ -50,7 +51,7 @@ impl Trigger {
         Self { what: what.to_owned(), nth, after, counted: AtomicU64::new(0), armed: AtomicBool::new(armed) }
     }
 
-    /// Runs one change, and strikes before or after it when its turn has come.
+    /// Runs one change, and kills the process before or after it if it is the selected one.
     fn around<T>(&self, kind: &str, path: &Path, change: impl FnOnce() -> T) -> T {
         let area = area(path);
         let counts = self.armed.load(Ordering::SeqCst) && (self.what == "any" || self.what == format!("{kind} {area}"));

@@ -12,16 +12,16 @@ use crate::{
     tools,
 };
 
-/// What the daemon and its command line are called.
+/// The names of the daemon and its command line.
 pub const PROGRAMS: [&str; 2] = ["containerd", "ctr"];
 
-/// From start to answering, on two busy cores.
+/// The start-up timeout, for two busy cores.
 const READY: Duration = Duration::from_secs(60);
 
 /// A running containerd with an empty store.
 #[derive(Debug)]
 pub struct Containerd {
-    // Before the folder: the daemon leaves before its files do. Nothing reads it, dropping it is the point.
+    // Declared before the folder, so that the daemon stops before its files are removed. It is held only to be dropped.
     _daemon: Daemon,
     folder: TempDir,
 }
@@ -71,12 +71,12 @@ impl Containerd {
         Client::new("ctr").trusting(registry).leading(&["-a", &self.socket().display().to_string()])
     }
 
-    /// Has it pull an image as the kubelet does; else what it says.
+    /// Pulls an image as the kubelet does. The error is containerd's message.
     pub fn pull_for_pods(&self, image: &str) -> Result<(), String> {
         self.about_image("PullImage", image)
     }
 
-    /// Has it remove an image as the kubelet does.
+    /// Removes an image as the kubelet does.
     #[track_caller]
     pub fn remove_for_pods(&self, image: &str) {
         self.about_image("RemoveImage", image).expect("an image can be removed");
@@ -86,7 +86,7 @@ impl Containerd {
     fn about_image(&self, method: &str, image: &str) -> Result<(), String> {
         let request = message(&message(image.as_bytes()));
         let length = u32::try_from(request.len()).expect("a short request").to_be_bytes();
-        // Not packed, then the length, then the message.
+        // The flag for no compression, then the length, then the message.
         let framed = [&[0], &length[..], &request].concat();
         let client = Client::new("curl");
         fs::write(client.file("request"), framed).expect("the request is written");

@@ -19,16 +19,16 @@ use crate::{
     tools,
 };
 
-/// What the engine and its command line are called.
+/// The names of the engine's programs.
 pub const PROGRAMS: [&str; 3] = ["dockerd", "docker", "containerd"];
 
-/// From start to answering, on two busy cores.
+/// The start-up timeout, for two busy cores.
 const READY: Duration = Duration::from_secs(60);
 
 /// A running engine with an empty store.
 #[derive(Debug)]
 pub struct Dockerd {
-    // Before the folder: the engine leaves before its files do.
+    // Declared before the folder, so that the engine stops before its files are removed.
     daemon: Daemon,
     folder: TempDir,
 }
@@ -51,7 +51,7 @@ impl Dockerd {
         Self::launch(folder, &config, arguments, &environment, registry.space.as_ref())
     }
 
-    /// Starts an engine that knows of registries what its `daemon.json` says, and nothing else.
+    /// Starts an engine whose only registry settings are those in its `daemon.json`.
     pub fn configured(config: &Path, space: Option<&Space>) -> Self {
         Self::launch(Self::folder(), config, Vec::new(), &[], space)
     }
@@ -115,12 +115,12 @@ impl Dockerd {
 }
 
 impl Drop for Dockerd {
-    /// The engine takes its own containerd along when asked politely; this covers an engine that could not.
+    /// The engine stops its own containerd on SIGTERM. This covers an engine that could not.
     fn drop(&mut self) {
         let containerd = self.folder.path().join("exec/containerd/containerd.pid");
         let child = fs::read_to_string(containerd).ok();
         self.daemon.signal(Signal::Term);
-        // One that hangs is killed with its handle: a panic here would end all tests.
+        // A hung engine is killed when its handle drops. A panic here would abort all tests.
         let _ = crate::wait::within(READY, || (!self.daemon.is_running()).then_some(()));
         if let Some(child) = child {
             end_orphan(child.trim(), self.folder.path());

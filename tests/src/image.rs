@@ -1,8 +1,8 @@
-//! Builds real images: layers are Debian packages and PyPI wheels, as people's images are made of.
+//! Builds realistic images, whose layers are Debian packages and PyPI wheels.
 //!
-//! Images are built once and kept under the tools directory (`images/<recipe>`); nobody changes them afterwards.
-//! The same packages give the same bytes, hence the same digests. Where a package cannot be had, files of this
-//! machine stand in for it, and `sources` in the cache says so.
+//! Images are built once and cached under the tools directory (`images/<recipe>`), and never changed afterwards. The
+//! same packages give the same bytes, hence the same digests. If a package is unavailable, files of this machine
+//! replace it, and `sources` in the cache says so.
 
 use std::{
     fs::{self, File},
@@ -23,7 +23,7 @@ const RECIPE: &str = "images/4";
 /// Images with a stand-in among their layers are kept apart, so that the next run tries for real ones again.
 const STAND_INS: &str = "images/4-stand-ins";
 
-/// How `sources` marks a layer of local files.
+/// The mark in `sources` for a layer of local files.
 const STAND_IN: &str = "STAND-IN";
 
 /// Pinned: a different version would be a different image.
@@ -79,7 +79,7 @@ pub struct Images {
     pub archive: PathBuf,
     /// The single image as one tar of its OCI layout, for `ctr images import`.
     pub layout_archive: PathBuf,
-    /// What the layers were made of, a line each; a stand-in is named as such.
+    /// The source of each layer, one per line. Stand-ins are marked.
     pub sources: String,
 }
 
@@ -108,8 +108,8 @@ pub fn digest_of(bytes: &[u8]) -> String {
     })
 }
 
-/// Builds and gives the folder. What is built is renamed into its place, so that a test process that dies half-way,
-/// or two at once, leave no half-built cache.
+/// Builds the images and returns their folder. The result is renamed into place, so that a test process that dies
+/// halfway, or two at once, leave no half-built cache.
 fn build() -> PathBuf {
     let cache = tools::directory().join("images");
     fs::create_dir_all(&cache).expect("the cache folder");
@@ -118,7 +118,7 @@ fn build() -> PathBuf {
     let sources = Builder::new(workshop.path(), &built).build();
     let stand_ins: Vec<&String> = sources.iter().filter(|source| source.contains(STAND_IN)).collect();
     for source in &stand_ins {
-        // Straight to the handle: whoever reads a passing run should know what its images were.
+        // Bypass output capture, so that a passing run shows the sources of its images.
         let _ = writeln!(std::io::stderr(), "image: {source}");
     }
     let home = tools::directory().join(if stand_ins.is_empty() { RECIPE } else { STAND_INS });
@@ -168,7 +168,7 @@ struct Layer {
     source: String,
 }
 
-/// Owns the workshop while the images are being made.
+/// The state of a build, with its working directory.
 #[derive(Debug)]
 struct Builder<'a> {
     workshop: &'a Path,
@@ -371,7 +371,7 @@ fn tar_folder(folder: &Path, tar: &Path) {
     assert!(command.status().is_ok_and(|status| status.success()), "tar of {} failed", folder.display());
 }
 
-/// Copies files from `from` until `budget` bytes are reached; gives how many were copied.
+/// Copies files from `from` until `budget` bytes are reached, and returns the amount copied.
 fn copy_some(from: &Path, to: &Path, budget: u64) -> u64 {
     let mut names: Vec<PathBuf> =
         fs::read_dir(from).map(|list| list.flatten().map(|entry| entry.path()).collect()).unwrap_or_default();
@@ -392,7 +392,7 @@ fn copy_some(from: &Path, to: &Path, budget: u64) -> u64 {
     copied
 }
 
-/// Runs a fetch that may be refused; its noise would only hide the story's own.
+/// Runs a fetch that may fail, and discards its output, which would hide the test's.
 fn quiet(program: &str, arguments: &[&str], folder: &Path) -> bool {
     let Some(program) = tools::locate(program) else { return false };
     let mut command = Command::new(program);

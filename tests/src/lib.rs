@@ -1,8 +1,8 @@
-//! The kit that stories about a whole node are told with: the node itself, real images, real clients and engines.
+//! The kit for end-to-end tests: the node itself, real images, real clients and engines.
 //!
-//! Everything here starts real programs and talks to them over sockets; nothing reaches into `node`'s insides.
-//! Whatever a value of this crate started or wrote ends with that value: processes are killed, directories removed.
-//! The one thing kept between runs is the cache of built images (see [`image`]).
+//! Everything here starts real programs and talks to them over sockets, without using `node`'s internals. Dropping a
+//! value kills its processes and removes its directories. Only the cache of built images is kept between runs (see
+//! [`image`]).
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

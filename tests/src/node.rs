@@ -27,18 +27,18 @@ pub const ADMIN: &str = "admin";
 /// The first administrator's password in every test.
 pub const PASSWORD: &str = "Harbour-Pilot-4711";
 
-/// From start to ready, on two cores that also run other tests.
+/// The start-up timeout, for two cores that also run other tests.
 const READY: Duration = Duration::from_secs(60);
 
-/// From the polite signal to the end: longer than the node's own drain deadline.
+/// The timeout after SIGTERM, longer than the node's own drain deadline.
 const DRAIN: Duration = Duration::from_secs(60);
 
-/// What a story wants different from a plain node.
+/// A test's deviations from a plain node.
 #[derive(Debug, Default, Clone)]
 pub struct Setup {
     /// Serve HTTPS with a certificate by a test authority.
     pub tls: bool,
-    /// The certificate of whoever vouches for the node, which then has an HTTPS certificate of its own.
+    /// The CA certificate to trust, for a node that has an HTTPS certificate of its own.
     pub trust: Option<PathBuf>,
     /// Configuration appended to what the kit writes (TOML).
     pub config: String,
@@ -58,7 +58,7 @@ pub struct Setup {
     pub telemetry: Option<u16>,
 }
 
-/// What a client needs to know about a registry: where it is, whom to trust, how to sign in.
+/// A client's view of a registry: its address, its CA and its network.
 #[derive(Debug, Clone)]
 pub struct Registry {
     /// `127.0.0.1:port`, as image references carry it.
@@ -120,17 +120,17 @@ impl TestNode {
         node
     }
 
-    /// What the next start goes by: changes of the environment count from the next [`TestNode::restart`].
+    /// The setup for the next start. Changes of the environment apply from the next [`TestNode::restart`].
     pub fn setup_mut(&mut self) -> &mut Setup {
         &mut self.setup
     }
 
-    /// Where the node keeps its data.
+    /// The node's data directory.
     pub fn data(&self) -> PathBuf {
         self.setup.data.clone().unwrap_or_else(|| self.folder.path().join("data"))
     }
 
-    /// What clients need to know.
+    /// The connection details for clients.
     pub fn registry(&self) -> Registry {
         Registry {
             host: format!("127.0.0.1:{}", self.port),
@@ -168,7 +168,7 @@ impl TestNode {
     /// The process id.
     ///
     /// # Panics
-    /// When the node is not running.
+    /// If the node is not running.
     pub fn id(&self) -> u32 {
         self.daemon.as_ref().expect("the node runs").id()
     }
@@ -190,7 +190,7 @@ impl TestNode {
         self.daemon.as_mut().expect("the node runs").signal(Signal::Continue);
     }
 
-    /// Asks the node to drain and leave; panics unless it leaves in order.
+    /// Stops the node with SIGTERM, and panics unless it exits cleanly.
     pub fn stop(&mut self) {
         let mut daemon = self.daemon.take().expect("the node runs");
         daemon.signal(Signal::Term);
@@ -198,12 +198,12 @@ impl TestNode {
         assert!(status.success(), "the node left with {status}; its log:\n{}", self.log());
     }
 
-    /// Asks the node to leave and does not wait.
+    /// Sends SIGTERM without waiting.
     pub fn signal_term(&mut self) {
         self.daemon.as_mut().expect("the node runs").signal(Signal::Term);
     }
 
-    /// Waits for a node that was asked to leave; panics unless it leaves in order.
+    /// Waits for a node that got SIGTERM, and panics unless it exits cleanly.
     pub fn await_orderly_end(&mut self) {
         let status = self.daemon.take().expect("the node runs").await_end(DRAIN);
         assert!(status.success(), "the node left with {status}; its log:\n{}", self.log());
@@ -231,7 +231,7 @@ impl TestNode {
         }
     }
 
-    /// Waits until what came from elsewhere is kept here: who pulls it has it before it is durable.
+    /// Waits until fetched content is stored, since a client gets it before it is durable.
     pub fn await_kept(&self) {
         wait::until("what was pulled is kept", READY, || {
             self.web().get("/metrics").text().contains("\nportolan_fetches 0\n").then_some(())
@@ -260,7 +260,7 @@ impl TestNode {
         if !self.setup.made_up_password {
             environment.push(("PORTOLAN_ADMIN_PASSWORD".to_owned(), PASSWORD.to_owned()));
         }
-        // How full the disk of this machine is must decide no story but those that are about it.
+        // The free space of this machine's disk must affect only the tests that are about it.
         if !self.setup.config.contains("[storage]") {
             environment.push(("PORTOLAN__STORAGE__REFUSE_UPLOADS_AT".to_owned(), "100".to_owned()));
             environment.push(("PORTOLAN__STORAGE__KEEP_FREE".to_owned(), "1MiB".to_owned()));
@@ -326,9 +326,8 @@ pub fn binary() -> PathBuf {
     BINARY.get_or_init(|| env::var_os("PORTOLAN_BIN").map_or_else(build, PathBuf::from)).clone()
 }
 
-/// Cargo knows best whether the binary is stale: a story against yesterday's node would prove nothing.
-/// The whole workspace is named, and with it a test, so that all that the binary is made of has the features it was built with for
-/// the tests: then it only has to be linked.
+/// Has Cargo rebuild the binary if it is stale. The command names the whole workspace and a test, so that the
+/// dependencies keep the features of the test build, and the binary only has to be linked.
 fn build() -> PathBuf {
     let executable = env::current_exe().expect("the test knows itself");
     // target/<profile>/deps/it-0123 → target/<profile>

@@ -1,5 +1,5 @@
-//! [`TestProvider`]: the certified `oidc-provider` on loopback, over HTTPS. [`Browser`]: a person who logs in there.
-//! The first owns its process and a temporary directory, the second its cookies.
+//! [`TestProvider`]: the certified `oidc-provider` on loopback, over HTTPS. [`Browser`]: a user who logs in there. The
+//! first owns its process and a temporary directory, the second its cookies.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -53,7 +53,7 @@ impl TestProvider {
         self.state["issuer"].as_str().expect("an issuer").to_owned()
     }
 
-    /// The certificate of the authority that vouches for it.
+    /// The certificate of its CA.
     pub fn root(&self) -> PathBuf {
         self.authority.root()
     }
@@ -71,14 +71,14 @@ impl TestProvider {
         fs::rename(draft, self.folder.path().join("state.json")).expect("the state is replaced");
     }
 
-    /// Adds or changes a person. Their id is also what they type at the provider.
+    /// Adds or changes a user. The id is also their login at the provider.
     pub fn person(&mut self, id: &str, name: &str, groups: &[&str]) {
         let mut people = self.state["people"].clone();
         people[id] = json!({ "preferred_username": name, "email": format!("{id}@example.org"), "groups": groups });
         self.set("people", people);
     }
 
-    /// Disables a person.
+    /// Disables a user.
     pub fn disable(&mut self, id: &str) {
         let mut people = self.state["people"].clone();
         people[id] = Value::Null;
@@ -95,7 +95,7 @@ impl TestProvider {
         self.daemon.signal(Signal::Stop);
     }
 
-    /// Ends that.
+    /// Resumes a frozen provider.
     pub fn thaw(&mut self) {
         self.daemon.signal(Signal::Continue);
     }
@@ -123,7 +123,7 @@ fn escaped(text: &str) -> String {
 }
 
 impl Browser {
-    /// The browser of a person who types this at a provider with a certificate by `root`.
+    /// Creates the browser of a user with this login, at a provider with a certificate by `root`.
     pub fn new(root: &Path, login: &str, password: &str) -> Self {
         Self { web: Web::new("", Some(root)), cookies: BTreeMap::new(), login: [login, password].map(str::to_owned) }
     }
@@ -175,7 +175,7 @@ impl Browser {
         panic!("the pages do not end: {url}\n{}", answer.text());
     }
 
-    /// Logs in at a node by a provider. The answer is the node's last one.
+    /// Logs in at a node by a provider, and returns the node's last response.
     pub fn log_in(&mut self, node: &str, provider: &str) -> Answer {
         self.visit(&format!("{node}/c/oidc/login?provider={provider}&redirect_url=/ui/keys"), "/ui/")
     }

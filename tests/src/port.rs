@@ -1,7 +1,7 @@
-//! Ports for whatever a story starts. Holds the place in the range that this process asks from next.
+//! Port allocation for tests, with a process-wide cursor into the range.
 //!
-//! They lie below those that systems give away by themselves (from 32768 on Linux): a port of that range may be free when
-//! a story looks, and be the near end of somebody's connection a moment later, when its node wants it.
+//! The ports lie below the ephemeral range (from 32768 on Linux). An ephemeral port may be free when a test checks it,
+//! and be the local end of another connection by the time its node binds it.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::process;

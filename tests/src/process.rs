@@ -1,7 +1,7 @@
-//! Runs programs: [`Daemon`] is one that stays, [`run`] is one that ends. A `Daemon` owns its process and its log.
+//! Runs programs: a [`Daemon`] keeps running, and [`run`] waits for the end. A `Daemon` owns its process and its log.
 //!
-//! Only processes started here are ever signalled, always by their own id. A daemon's kernel-side leash
-//! (`setpriv --pdeathsig`) ends it even when the test process itself is killed.
+//! Only processes started here are ever signalled, always by their own id. A parent-death signal (`setpriv
+//! --pdeathsig`) ends a daemon even when the test process itself is killed.
 
 use std::{
     env,
@@ -13,28 +13,28 @@ use std::{
 
 use crate::{tools, wait};
 
-/// How long one client command may take: generous for two busy cores, short enough that a hang is seen.
+/// The timeout for one client command: generous for two busy cores, and short enough to notice a hang.
 const CLIENT_LIMIT: &str = "600";
 
-/// What a daemon gets between the polite signal and the final one.
+/// The grace period before a daemon is killed.
 const GRACE: Duration = Duration::from_secs(20);
 
-/// The machine's proxy settings. No program of a story inherits them.
+/// The machine's proxy settings. No program of a test inherits them.
 const PROXY_VARIABLES: [&str; 8] =
     ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "all_proxy", "no_proxy"];
 
 /// A signal by the name that `kill` knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Signal {
-    /// Please finish and leave.
+    /// Requests an orderly exit.
     Term,
-    /// Gone at once, with no chance to tidy up.
+    /// Kills at once, without cleanup.
     Kill,
-    /// Read your configuration again.
+    /// Requests a reload of the configuration.
     Hangup,
-    /// Stand still where you are.
+    /// Pauses the process.
     Stop,
-    /// Go on.
+    /// Resumes the process.
     Continue,
 }
 
@@ -52,14 +52,14 @@ impl Signal {
 
 /// A long-running process started by a test. Dropping it ends it.
 ///
-/// The leash is tied to the thread that started the process, so a daemon lives in the test that needs it, never in a
-/// static shared by several.
+/// The parent-death signal is tied to the thread that started the process, so a daemon lives in the test that needs it,
+/// never in a static shared by several.
 #[derive(Debug)]
 pub struct Daemon {
     name: String,
     child: Child,
     log: PathBuf,
-    /// What drop sends first: engines need `Term` to take their own children along.
+    /// The first signal on drop. Engines need `Term` to stop their own children.
     farewell: Signal,
 }
 
@@ -75,7 +75,7 @@ impl Daemon {
     ) -> Self {
         let output = File::options().create(true).append(true).open(log).expect("the log opens");
         let mut command = Command::new(tools::require("setpriv"));
-        // What a developer's shell says to a node of theirs is not meant for this one.
+        // Do not inherit the node settings of a developer's shell.
         for (inherited, _) in env::vars_os() {
             if inherited.to_string_lossy().starts_with("PORTOLAN_")
                 || PROXY_VARIABLES.iter().any(|name| inherited == *name)
@@ -169,7 +169,7 @@ impl Drop for Daemon {
     }
 }
 
-/// What a finished command left behind, with what was asked of it, for messages.
+/// The output of a finished command, with its command line for messages.
 #[derive(Debug)]
 pub struct Finished {
     asked: String,
@@ -197,24 +197,24 @@ impl Finished {
         self.output.status.code()
     }
 
-    /// Panics with everything said unless the command succeeded.
+    /// Panics with all output unless the command succeeded.
     #[track_caller]
     pub fn expect_success(self) -> Self {
         assert!(self.succeeded(), "`{}` failed ({}):\n{}", self.asked, self.output.status, self.everything());
         self
     }
 
-    /// Panics with everything said if the command succeeded; otherwise gives what it said.
+    /// Returns all output of a failed command, and panics with it if the command succeeded.
     #[track_caller]
     pub fn expect_failure(self) -> String {
         assert!(!self.succeeded(), "`{}` succeeded but must not:\n{}", self.asked, self.everything());
-        // `timeout` reports its own end of patience by 124: a hang is never the refusal a story looks for.
+        // `timeout` exits with 124 when it expires, and a hang is never the failure that a test expects.
         assert_ne!(self.output.status.code(), Some(124), "`{}` hung", self.asked);
         self.everything()
     }
 }
 
-/// Runs a command to its end, within a fixed limit, and gives what it said.
+/// Runs a command to its end, within a fixed timeout, and returns its output.
 pub fn run(program: &Path, arguments: &[String], environment: &[(String, String)], folder: Option<&Path>) -> Finished {
     let mut command = Command::new(tools::require("timeout"));
     command.args(["--kill-after=5", CLIENT_LIMIT]).arg(program).args(arguments).stdin(Stdio::null());
@@ -222,7 +222,7 @@ pub fn run(program: &Path, arguments: &[String], environment: &[(String, String)
         command.env_remove(inherited);
     }
     command.envs(environment.iter().cloned());
-    // No credential of the machine may take part in a story.
+    // No credential of the machine may affect a test.
     command.env_remove("DOCKER_HOST").env_remove("REGISTRY_AUTH_FILE");
     if let Some(folder) = folder {
         command.current_dir(folder);
@@ -232,7 +232,7 @@ pub fn run(program: &Path, arguments: &[String], environment: &[(String, String)
     Finished { asked, output }
 }
 
-/// Runs a command that has to succeed and gives its standard output.
+/// Runs a command that has to succeed, and returns its standard output.
 pub fn output(program: &str, arguments: &[&str]) -> String {
     let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
     run(&tools::require(program), &arguments, &[], None).expect_success().stdout()

@@ -1,4 +1,4 @@
-//! Pushing by raw HTTP, step by step, for stories about the steps themselves. Owns no state.
+//! Pushes by raw HTTP, step by step, for tests of the steps themselves.
 
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ pub const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 /// The media type of an OCI layer.
 pub const LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
 
-/// Begins an upload session and returns where to go on.
+/// Begins an upload session, and returns its location.
 #[track_caller]
 pub fn begin(web: &Web, repository: &str) -> String {
     let answer = web.send("POST", &format!("/v2/{repository}/blobs/uploads/"), &[], &[]).expect(202);

@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::node::{ADMIN, PASSWORD, Setup, TestNode};
 use crate::{process, tools};
 
-/// Where [`with_database`] puts the database.
+/// The reference under which [`with_database`] pushes the database.
 pub const DATABASE: &str = "library/trivy-db:2";
 
 /// A setup whose node scans with this program, or not at all with `off`.

@@ -15,14 +15,14 @@ use crate::{port, tools};
 pub const PROGRAMS: [&str; 2] = ["slapd", "ldapmodify"];
 /// The top of the tree.
 pub const SUFFIX: &str = "dc=example,dc=org";
-/// Where people are.
+/// The base DN of users.
 pub const PEOPLE: &str = "ou=people,dc=example,dc=org";
 /// The account that may search.
 pub const READER: &str = "cn=reader,dc=example,dc=org";
 /// Its password.
 pub const READER_PASSWORD: &str = "reader-secret-4711";
 
-/// The distinguished name of a person.
+/// The distinguished name of a user.
 pub fn person(name: &str) -> String {
     format!("uid={name},{PEOPLE}")
 }
@@ -43,7 +43,7 @@ pub struct Slapd {
 }
 
 impl Slapd {
-    /// Starts a server with the search account and no people; `None`, after reporting a skip, if it is not installed.
+    /// Starts a server with the search account and no users. Reports a skip and returns `None` if it is not installed.
     pub fn start() -> Option<Self> {
         if !tools::present(&PROGRAMS) {
             return None;
@@ -131,7 +131,7 @@ impl Slapd {
         self.change(&format!("dn: {dn}\nchangetype: modify\n{how}: {attribute}\n{attribute}: {value}\n"));
     }
 
-    /// Adds a person.
+    /// Adds a user.
     pub fn add_person(&self, name: &str, password: &str) {
         let names = format!("cn: {name} of LDAP\nsn: {name}\nmail: {name}@example.org");
         self.change(&format!("dn: {}\nobjectClass: inetOrgPerson\n{names}\nuserPassword: {password}\n", person(name)));
@@ -147,7 +147,7 @@ impl Slapd {
         ));
     }
 
-    /// Disables a person as administrators of `OpenLDAP` do, or enables them again.
+    /// Disables a user as administrators of `OpenLDAP` do, or enables them again.
     pub fn set_disabled(&self, name: &str, disabled: bool) {
         self.modify(&person(name), if disabled { "add" } else { "delete" }, "pwdAccountLockedTime", "000001010000Z");
     }

@@ -1,6 +1,6 @@
-//! Finds the programs a story needs, and says so when one is missing. Owns no state.
+//! Finds the programs that a test needs, and reports missing ones.
 //!
-//! A story whose program is missing is skipped by name: one line `SKIPPED: …` on standard error, and the same line
+//! A test whose program is missing is skipped by name: one line `SKIPPED: …` on standard error, and the same line
 //! appended to the file that `PORTOLAN_SKIPPED` names, which `tests/run` counts. Under `CI=true` a skip is a failure.
 
 use std::{
@@ -18,7 +18,7 @@ pub fn directory() -> PathBuf {
     }
 }
 
-/// Where `program` is: among the pinned tools, else on the path, else where Debian keeps daemons.
+/// Finds `program` among the pinned tools, else on the path, else where Debian keeps daemons.
 pub fn locate(program: &str) -> Option<PathBuf> {
     let pinned = directory().join("bin");
     let path = env::var_os("PATH").unwrap_or_default();
@@ -30,15 +30,15 @@ pub fn locate(program: &str) -> Option<PathBuf> {
         .find(|candidate| is_program(candidate))
 }
 
-/// Where `program` is, for the kit's own needs: panics when it is missing, because no story works without it.
+/// Finds a program that the kit itself needs. Panics if it is missing, because no test works without it.
 pub fn require(program: &str) -> PathBuf {
     locate(program).unwrap_or_else(|| panic!("`{program}` is missing: run tests/setup"))
 }
 
-/// The cargo that started this program, for a build from within it.
+/// The cargo that started this program, for a nested build.
 ///
-/// It is not told what that cargo says of this package: build scripts that go by it (ring's does) would run again, with
-/// all that stands on them, now and once more in the next build outside.
+/// The outer cargo's package variables are removed. Otherwise build scripts that read them (ring's does) would run
+/// again and rebuild their dependents, now and once more in the next outer build.
 #[must_use]
 pub fn cargo() -> Command {
     let mut command = Command::new(env::var_os("CARGO").map_or_else(|| require("cargo"), PathBuf::from));
@@ -51,7 +51,7 @@ pub fn cargo() -> Command {
     command
 }
 
-/// Whether all of `programs` are there; when not, the calling story is reported as skipped and should return.
+/// Whether all of `programs` are installed. If not, the calling test is reported as skipped and should return.
 #[must_use]
 pub fn present(programs: &[&str]) -> bool {
     let missing: Vec<&str> = programs.iter().copied().filter(|program| locate(program).is_none()).collect();
@@ -62,12 +62,12 @@ pub fn present(programs: &[&str]) -> bool {
     false
 }
 
-/// Reports the calling story as skipped for `reason`; panics under `CI=true`.
+/// Reports the calling test as skipped for `reason`. Panics under `CI=true`.
 pub fn skip(reason: &str) {
     let story = std::thread::current().name().unwrap_or("a story").to_owned();
     let line = format!("SKIPPED: {story}: {reason}\n");
     assert!(env::var("CI").as_deref() != Ok("true"), "a skip is a failure under CI=true: {line}");
-    // Straight to the handle: the test runner swallows what a passing test prints by macro.
+    // Write to the handle, since the test runner captures the print macros of a passing test.
     let _ = std::io::stderr().write_all(line.as_bytes());
     if let Some(list) = env::var_os("PORTOLAN_SKIPPED") {
         let mut file = fs::OpenOptions::new().create(true).append(true).open(list).expect("the list of skips opens");
@@ -75,10 +75,10 @@ pub fn skip(reason: &str) {
     }
 }
 
-/// The environment that puts a program's clock so many seconds ahead: its calendar alone, not what it measures by.
+/// The environment that puts a program's wall clock `seconds` ahead, and leaves its monotonic clock alone.
 ///
 /// # Panics
-/// When the library for it is missing: stories ask [`can_skew`] first.
+/// If libfaketime is missing. Tests call [`can_skew`] first.
 pub fn skewed(seconds: i64) -> [(String, String); 3] {
     let library = clock_library().expect("libfaketime is missing: run tests/setup");
     [
@@ -89,7 +89,7 @@ pub fn skewed(seconds: i64) -> [(String, String); 3] {
     .map(|(name, value)| (name.to_owned(), value))
 }
 
-/// Whether clocks can be put wrong here; when not, the calling story is reported as skipped and should return.
+/// Whether clocks can be skewed here. If not, the calling test is reported as skipped and should return.
 #[must_use]
 pub fn can_skew() -> bool {
     let can = clock_library().is_some();

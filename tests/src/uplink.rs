@@ -1,8 +1,8 @@
-//! [`Uplink`]: the one way out of a site, and a registry of the internet at its end, for stories about bad lines.
+//! [`Uplink`]: a site's only route out, with an internet registry at its end, for tests of bad lines.
 //!
-//! It is an HTTP proxy, as many sites have one. Whatever host somebody asks it for, one registry of this machine answers,
-//! under a certificate for that host by a test authority; so a node reaches "Docker Hub" by its own name. It listens in
-//! the site's network and connects from this machine's. Owns its thread, which ends with it.
+//! It is an HTTP proxy. One local registry responds for every requested host, with a certificate for that host by a
+//! test authority, so a node reaches "Docker Hub" by its real name. It listens in the site's network and connects from
+//! this machine's. Its thread ends with it.
 
 use std::{
     fmt, fs,
@@ -33,37 +33,37 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::{net::Space, tls::Authority};
 
-/// Most bytes that come down at once: small, so that a slow line is slow evenly.
+/// The most bytes forwarded at once. It is small, so that a slow line is evenly slow.
 const PIECE: usize = 16 * 1024;
 
 /// Most bytes before a request's body.
 const MOST_HEAD: usize = 64 * 1024;
 
-/// What a registry says that was asked too often.
+/// The response of a registry that limits its rate.
 const TOO_MANY: &[u8] =
     b"HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
 
-/// How the way out is. Connections that stand end when it changes.
+/// The condition of the uplink. Open connections close when it changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Line {
-    /// As it should be.
+    /// No faults.
     Fair,
-    /// So many bytes a second come down.
+    /// Downloads are limited to this many bytes a second.
     Slow(u32),
-    /// Connections stand, and nothing ever comes.
+    /// Connections stay open, and no data arrives.
     Stalled,
     /// Connections end at once.
     Cut,
-    /// So many requests are answered with 429 and "again in a second"; then it is fair.
+    /// This many requests get a 429 with a retry after one second. Then there are no faults.
     Limited(u32),
 }
 
-/// See the module.
+/// A site's uplink to a registry.
 pub struct Uplink {
     port: u16,
     end: Arc<End>,
     authority: Authority,
-    /// Dropped, it ends the thread.
+    /// Dropping it ends the thread.
     line: Option<watch::Sender<Line>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -74,7 +74,7 @@ impl fmt::Debug for Uplink {
     }
 }
 
-/// What all connections share.
+/// The state that all connections share.
 struct End {
     registry: SocketAddr,
     tls: TlsAcceptor,
@@ -112,12 +112,12 @@ impl Uplink {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// The certificate of the authority that vouches for the registry, PEM.
+    /// The certificate of the registry's CA, PEM.
     pub fn root(&self) -> PathBuf {
         self.authority.root()
     }
 
-    /// How the line is from now on.
+    /// Sets the condition of the line.
     pub fn becomes(&self, line: Line) {
         self.end.to_refuse.store(if let Line::Limited(requests) = line { requests } else { 0 }, Ordering::Relaxed);
         if let Some(current) = &self.line {
@@ -130,7 +130,7 @@ impl Uplink {
         self.end.came_down.load(Ordering::Relaxed)
     }
 
-    /// How many requests are still to be answered with 429.
+    /// The number of requests that will still get a 429.
     pub fn left_to_refuse(&self) -> u32 {
         self.end.to_refuse.load(Ordering::Relaxed)
     }
@@ -182,7 +182,7 @@ async fn accept(listener: &TcpListener, end: &Arc<End>, mut line: watch::Receive
 async fn carry(site: TcpStream, end: Arc<End>, mut line: watch::Receiver<Line>) {
     let now = *line.borrow_and_update();
     tokio::select! {
-        // What goes wrong here is seen by the client: its connection ends.
+        // The client notices an error here when its connection closes.
         _ = end.serve(site, now) => {}
         _ = line.changed() => {}
     }
@@ -236,10 +236,10 @@ impl End {
     }
 }
 
-/// Reads a request without a body, whatever it says.
+/// Reads and ignores a request without a body.
 async fn pass_head(site: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
     let mut head = Vec::new();
-    // Byte by byte: what follows is somebody else's.
+    // Read byte by byte, so as not to consume what follows the head.
     while !head.ends_with(b"\r\n\r\n") {
         if head.len() == MOST_HEAD {
             return Err(Error::other("a request that does not end"));

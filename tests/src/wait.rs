@@ -1,6 +1,6 @@
-//! The one place where tests wait: a bounded poll of a condition. Owns no state.
+//! The one place where tests wait: a bounded poll of a condition.
 //!
-//! A story never sleeps for a while and hopes; it names what it waits for and how long that may take.
+//! A test never sleeps for a fixed time. It names the condition and a timeout.
 #![expect(
     clippy::disallowed_methods,
     reason = "tests watch other processes from outside, so real time is the only clock there is"
@@ -36,7 +36,7 @@ pub fn within<T>(limit: Duration, mut condition: impl FnMut() -> Option<T>) -> O
     }
 }
 
-/// How long something takes.
+/// Returns the time that `act` takes.
 pub fn timed(act: impl FnOnce()) -> Duration {
     let begin = Instant::now();
     act();

@@ -1,4 +1,4 @@
-//! A small HTTP client for what no registry client does: odd uploads, the admin API, readiness. Owns its agent.
+//! A small HTTP client for requests that no registry client sends: odd uploads, the admin API, readiness.
 
 use std::{fs, io::Read, path::Path, sync::Arc, time::Duration};
 
@@ -11,10 +11,10 @@ use ureq::{
 
 use crate::net::{self, Space};
 
-/// Longer than any answer on loopback should take, with its body, and on a machine that does much else.
+/// The timeout for a response on loopback with its body, generous for a busy machine.
 const LIMIT: Duration = Duration::from_secs(300);
 
-/// An answer, read whole.
+/// A response, read completely.
 #[derive(Debug)]
 pub struct Answer {
     /// The status code.
@@ -31,7 +31,7 @@ impl Answer {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 
-    /// The body as text, for messages and small answers.
+    /// The body as text, for messages and small responses.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
@@ -42,7 +42,7 @@ impl Answer {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("not JSON ({error}): {}", self.text()))
     }
 
-    /// Panics with the whole answer unless its status is `status`.
+    /// Panics with the whole response unless its status is `status`.
     #[track_caller]
     pub fn expect(self, status: u16) -> Self {
         assert_eq!(self.status, status, "{:?}\n{}", self.headers, self.text());
@@ -91,7 +91,7 @@ impl Web {
         Self { user: Some((user.to_owned(), password.to_owned())), ..self.clone() }
     }
 
-    /// Sends a request; `target` is a path or, as in a `Location`, a whole address. `None` when no answer came.
+    /// Sends a request. `target` is a path or, as in a `Location`, a whole URL. Returns `None` if there is no response.
     pub fn try_send(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &[u8]) -> Option<Answer> {
         let mut answer = self.request(method, target, headers, body)?;
         let body = answer.body_mut().with_config().limit(1 << 30).read_to_vec().ok()?;
@@ -126,7 +126,7 @@ impl Web {
         net::within(self.space.as_ref(), send).ok()
     }
 
-    /// Sends a request that has to be answered.
+    /// Sends a request, and panics if there is no response.
     #[track_caller]
     pub fn send(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
         self.try_send(method, target, headers, body).unwrap_or_else(|| panic!("no answer to {method} {target}"))

@@ -1,4 +1,5 @@
-//! Sites in other hands. A [`Captor`] runs them: they keep the overlay's word, so as to be neighbours, and do harm else.
+//! Compromised sites. A [`Captor`] runs them: they follow the overlay protocol to stay neighbours, and misbehave
+//! otherwise.
 
 use std::collections::BTreeMap;
 
@@ -14,40 +15,40 @@ use super::charter::Charter;
 use super::site::{Out, Site};
 use super::world::Wire;
 
-/// What captured sites do.
+/// The misbehaviour of a captured site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Harm {
-    /// They take everything and hand nothing on.
+    /// Receives everything and forwards nothing.
     Withhold,
-    /// They announce records that do not exist, and push the same old ones over and over.
+    /// Announces records that do not exist, and pushes the same old ones repeatedly.
     Flood,
-    /// They ask for records and scopes they have no right to, by ids they learned elsewhere.
+    /// Requests records and scopes that it has no right to, by ids learned elsewhere.
     Pry,
-    /// They send bytes that mean nothing.
+    /// Sends garbage bytes.
     Babble,
-    /// They say they have every image, also when asked. What they claim is given to them by [`super::world::Fleet::hold`].
+    /// Claims to hold every image, also when queried. [`super::world::Fleet::hold`] sets the images that it claims.
     Claim,
 }
 
-/// See the module.
+/// The attacker that runs the captured sites.
 #[derive(Debug, Default)]
 pub struct Captor {
-    /// What each captured site does.
+    /// The misbehaviour of each captured site.
     pub harm: BTreeMap<NodeKey, Harm>,
-    /// Ids of private things they try to pry out.
+    /// Ids of the private scopes and records that they try to obtain.
     pub coveted: (Vec<ScopeId>, Vec<ShortRecordId>),
-    /// Messages the captured got, other than the overlay's.
+    /// The number of messages that captured sites received, excluding overlay messages.
     pub heard: u64,
     sent: u64,
 }
 
 impl Captor {
-    /// A captured site takes a message and keeps it.
+    /// Counts a message to a captured site, and does not forward it.
     pub fn hear(&mut self, _site: NodeKey, _from: NodeKey, _wire: &Wire) {
         self.heard += 1;
     }
 
-    /// Whether a captured site takes part in who has what, so as to lie about it.
+    /// Whether a captured site takes part in holdings gossip in order to lie.
     #[must_use]
     pub fn claims(&self, site: &NodeKey) -> bool {
         self.harm.get(site) == Some(&Harm::Claim)
@@ -58,9 +59,9 @@ impl Captor {
         *blake3::hash(&self.sent.to_le_bytes()).as_bytes()
     }
 
-    /// What a captured site does each second.
+    /// Runs one second of a captured site.
     pub fn tick(&mut self, site: &mut Site, charter: &Charter, archive: &Archive) {
-        // What its machines wanted is not done, but for the overlay.
+        // Drop the effects of its state machines, except those of the overlay.
         site.out.retain(|out| {
             matches!(
                 out,

@@ -1,6 +1,6 @@
-//! Who is in a fleet, where each stands, and what each may see: one for all, as the trust scope would be.
+//! The sites of a fleet, their locations and their read rights, shared by all sites as the trust scope would be.
 //!
-//! What a site knows of revocations is its own ([`Seen`]); the rest every site reads from the same grants.
+//! Each site has its own knowledge of revocations ([`Seen`]). All sites read the rest from the same grants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use protocol::identity::{NodeKey, NodeSecret};
 use protocol::record::{MeshId, ScopeId};
 use protocol::roster::{Audience, Roster, SitePlacement};
 
-/// A site by number.
+/// The index of a site.
 pub type SiteNumber = u32;
 
 /// A scope of a fleet.
@@ -19,12 +19,12 @@ pub struct Scope {
     pub id: ScopeId,
     /// Its name, which is as secret as its records.
     pub name: String,
-    /// Who may hold it, ascending by number; `None`: every site.
+    /// The sites that may hold it, in ascending order. `None` means every site.
     pub members: Option<Arc<BTreeSet<SiteNumber>>>,
     audience: u64,
 }
 
-/// See the module.
+/// The sites, scopes and audiences of a fleet.
 #[derive(Debug)]
 pub struct Charter {
     secrets: Vec<NodeSecret>,
@@ -37,7 +37,7 @@ pub struct Charter {
 }
 
 impl Charter {
-    /// Sites at these places.
+    /// Creates a site for each placement.
     #[must_use]
     pub fn new(places: Vec<SitePlacement>) -> Self {
         let secret = |number: usize| {
@@ -67,33 +67,33 @@ impl Charter {
             let hash = hasher.finalize();
             let mut word = [0; 8];
             word.copy_from_slice(&hash.as_bytes()[..8]);
-            // 0 is everyone's.
+            // Audience 0 is everyone.
             number = u64::from_le_bytes(word) | 1;
             self.audiences.insert(number, (Arc::clone(members), Audience { members: keys.into() }));
         }
         self.scopes.insert(id, Scope { id, name: name.to_owned(), members, audience: number });
     }
 
-    /// A project, for every site or for some.
+    /// Adds a project for `members`, or for every site if `None`.
     pub fn project(&mut self, name: &str, members: Option<BTreeSet<SiteNumber>>) -> ScopeId {
         let id = ScopeId(blake3::derive_key("portolan simulations fleet project", name.as_bytes()));
         self.open(name, id, members);
         id
     }
 
-    /// Where acts of trust stand.
+    /// The trust scope.
     #[must_use]
     pub fn trust(&self) -> ScopeId {
         ScopeId::trust(&self.mesh)
     }
 
-    /// How many sites.
+    /// The number of sites.
     #[must_use]
     pub fn len(&self) -> usize {
         self.keys.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no sites.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty()
@@ -105,37 +105,37 @@ impl Charter {
         self.keys[site as usize]
     }
 
-    /// Its secret.
+    /// The secret key of a site.
     #[must_use]
     pub fn secret(&self, site: SiteNumber) -> &NodeSecret {
         &self.secrets[site as usize]
     }
 
-    /// Where it stands.
+    /// The location of a site.
     #[must_use]
     pub fn place(&self, site: SiteNumber) -> &SitePlacement {
         &self.places[site as usize]
     }
 
-    /// Which site has a key.
+    /// Looks up a site by key.
     #[must_use]
     pub fn number(&self, key: &NodeKey) -> Option<SiteNumber> {
         self.numbers.get(key).copied()
     }
 
-    /// Whether a site may hold a scope: the truth, against which every message is held.
+    /// Whether a site may hold a scope. Every message is checked against this.
     #[must_use]
     pub fn may(&self, site: SiteNumber, scope: &ScopeId) -> bool {
         let scope = self.scopes.get(scope);
         scope.is_some_and(|scope| scope.members.as_ref().is_none_or(|members| members.contains(&site)))
     }
 
-    /// Its scopes.
+    /// All scopes.
     pub fn scopes(&self) -> impl Iterator<Item = &Scope> {
         self.scopes.values()
     }
 
-    /// The narrow audiences a site is in.
+    /// The restricted audiences that a site belongs to.
     #[must_use]
     pub fn audiences_of(&self, site: SiteNumber) -> Vec<Audience> {
         let mine = self.audiences.values().filter(|(members, _)| members.contains(&site));
@@ -143,22 +143,23 @@ impl Charter {
     }
 }
 
-/// What sites do so that records reach everyone, soon, cheaply, and nobody else: scenarios show that each is needed.
+/// Mechanisms that deliver records quickly and cheaply to all entitled sites and no others. Scenarios show that each is
+/// needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Safeguards {
-    /// A peer's right is asked before it is told anything.
+    /// A peer's rights are checked before anything is sent to it.
     pub rights: bool,
-    /// Members of a narrow audience are linked among themselves.
+    /// Members of a restricted audience are linked to each other.
     pub audiences: bool,
     /// Sites reconcile.
     pub meet: bool,
-    /// Who was told to come back for a meeting does, to the same peer.
+    /// A site that is asked to retry a reconciliation retries with the same peer.
     pub come_back: bool,
-    /// Links that bring copies in vain are asked to stop.
+    /// Links that deliver duplicates are pruned.
     pub prune: bool,
-    /// Who claimed falsely falls behind.
+    /// Peers that made false claims are ranked lower.
     pub standing: bool,
-    /// What is urgent goes first.
+    /// Urgent messages are sent first.
     pub urgent: bool,
 }
 
@@ -171,15 +172,15 @@ impl Default for Safeguards {
 /// The charter as one site sees it.
 #[derive(Debug)]
 pub struct Seen<'a> {
-    /// What all see.
+    /// The shared charter.
     pub charter: &'a Charter,
-    /// Who looks.
+    /// The viewing site.
     pub me: SiteNumber,
-    /// Who ended, as far as this site has heard.
+    /// The revoked sites that this site knows of.
     pub revoked: &'a BTreeSet<NodeKey>,
-    /// The narrow audiences it is in.
+    /// The restricted audiences that it belongs to.
     pub audiences: &'a [Audience],
-    /// What it does.
+    /// The enabled safeguards.
     pub safeguards: Safeguards,
 }
 

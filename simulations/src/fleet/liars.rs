@@ -1,4 +1,4 @@
-//! Sites that claim to hold every image, and what it costs those who look for one. Keeps nothing between runs.
+//! Measures how much sites that claim to hold every image cost the sites that search for one.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use super::network::Delays;
 use super::scenarios::{Finding, Size, UPLINK, capture, finding, places};
 use super::world::Fleet;
 
-/// Sites of a region.
+/// Sites per region.
 const REGION: u32 = 50;
 
-/// Images of each region. Two honest sites have each, and every liar says so of all.
+/// Images per region. Two honest sites hold each, and every liar claims all.
 const IMAGES: u32 = 20;
 
 fn lies(site: SiteNumber) -> bool {
@@ -24,7 +24,7 @@ fn image(region: u32, number: u32) -> Digest {
     Digest::sha256(&[region.to_le_bytes(), number.to_le_bytes()].concat())
 }
 
-/// Who really has an image.
+/// Returns the sites that really hold an image.
 fn holders(region: u32, number: u32) -> [SiteNumber; 2] {
     [0, REGION / 2].map(|from| {
         let site = region * REGION + (number * 7 + from) % REGION;
@@ -48,7 +48,7 @@ pub(super) fn liars(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Findin
         }
     }
     fleet.run(Duration::from_secs(600));
-    // In vain, and in all, before and after the first ten.
+    // Wasted requests and total pulls, for the first ten images and for the rest.
     let mut vain = [(0, 0); 2];
     let mut unknown = 0;
     for number in 0..IMAGES {

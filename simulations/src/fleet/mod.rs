@@ -1,12 +1,12 @@
-//! A fleet: thousands of sites in virtual time, each with the real machines that make records spread.
+//! A fleet: thousands of sites in virtual time, each running the real state machines that spread records.
 //!
-//! Where a [`World`](crate::World) breaks few sites in every way and holds their whole state against the rules, a fleet
-//! counts: how soon a record is everywhere, how often it is sent in vain, what a site at rest says, who hears of what.
-//! Its sites run the [`SiteMachine`](protocol::site::SiteMachine) of the node, and send each other the bytes it makes; what
-//! they hold are numbers into one [`Archive`](archive::Archive), or they would not fit into one machine.
+//! A [`World`](crate::World) injects every fault into a few sites and checks their whole state. A fleet measures
+//! instead: how soon a record is everywhere, how often it is sent twice, how much an idle site sends, and which sites
+//! learn of what. Its sites run the node's [`SiteMachine`](protocol::site::SiteMachine) and exchange the bytes that it
+//! produces. To fit on one machine, they store only indices into one [`Archive`](archive::Archive).
 //!
-//! A link between two sites is what a QUIC connection is to them: ordered, lossless until it is cut, with a delay, and a
-//! sender whose uplink takes its time. Bytes are counted with what packets and acknowledgements add ([`network::wire`]).
+//! A link models a QUIC connection: ordered, lossless until it is cut, delayed, and limited by the sender's uplink.
+//! Byte counts include the overhead of packets and acknowledgements ([`network::wire`]).
 
 pub mod archive;
 pub mod capture;

@@ -1,32 +1,32 @@
-//! The links of a fleet: delay, uplinks that take their time, cuts, and what bytes cost on the wire.
+//! The links of a fleet: delay, uplink bandwidth, cuts and wire overhead.
 
 use std::time::Duration;
 
 use super::charter::{Charter, SiteNumber};
 
-/// What UDP, IP and a QUIC packet add to its content (RFC 9000, section 17.3: a short header with its connection id and
+/// The overhead of UDP, IP and QUIC per packet (RFC 9000, section 17.3: a short header with its connection id and
 /// packet number, and 16 bytes of authentication).
 const PACKET: usize = 28 + 33;
 
-/// What fits into one packet.
+/// The payload of one packet.
 const CONTENT: usize = 1200;
 
-/// What frames a message within a stream.
+/// The framing overhead of a message within a stream.
 const FRAME: usize = 4;
 
-/// Bytes of an acknowledgement, or of a probe that keeps a connection open.
+/// The size in bytes of an acknowledgement or a keep-alive probe.
 pub const SMALL: u64 = 28 + 33 + 6;
 
-/// After this time without a word a connection is kept open by a probe.
+/// The idle time after which a keep-alive probe is sent.
 pub const KEEP_OPEN: Duration = Duration::from_secs(25);
 
-/// After this time without an answer a connection is given up.
+/// The time without a response after which a connection is closed.
 pub const GIVEN_UP: Duration = Duration::from_secs(30);
 
-/// How long a dial nobody answers is waited for.
+/// The timeout of a dial.
 pub const DIAL: Duration = Duration::from_secs(5);
 
-/// Bytes on the wire for a message of so many: `(with its packets, of the acknowledgements the other way)`. QUIC
+/// Returns the wire bytes for a message of `len` bytes: `(its packets, the acknowledgements in return)`. QUIC
 /// acknowledges every second packet (RFC 9000, section 13.2.2), and a lone one too.
 #[must_use]
 pub const fn wire(len: usize) -> (u64, u64) {
@@ -35,7 +35,7 @@ pub const fn wire(len: usize) -> (u64, u64) {
     ((bytes + packets * PACKET) as u64, packets.div_ceil(2) as u64 * SMALL)
 }
 
-/// How long a message takes from one site to another.
+/// One-way delays between sites.
 #[derive(Clone, Copy, Debug)]
 pub struct Delays {
     /// Between sites of one uplink.
@@ -47,13 +47,13 @@ pub struct Delays {
 }
 
 impl Delays {
-    /// The same between any two.
+    /// Uses the same delay between any two sites.
     #[must_use]
     pub const fn all(delay: Duration) -> Self {
         Self { lan: delay, near: delay, far: delay }
     }
 
-    /// One way.
+    /// Returns the one-way delay between two sites.
     #[must_use]
     pub fn between(&self, charter: &Charter, from: SiteNumber, to: SiteNumber) -> Duration {
         let (from, to) = (charter.place(from), charter.place(to));
@@ -67,7 +67,7 @@ impl Delays {
     }
 }
 
-/// What a site has sent and received, in bytes on the wire.
+/// The wire bytes that a site has sent and received.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Traffic {
     /// Sent.
@@ -76,7 +76,7 @@ pub struct Traffic {
     pub come: u64,
 }
 
-/// A site's uplink: one message after the other, what is urgent ahead of all others.
+/// A site's uplink. It sends one message at a time, urgent ones first.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Uplink {
     busy: Duration,
@@ -84,7 +84,7 @@ pub struct Uplink {
 }
 
 impl Uplink {
-    /// When a message of so many bytes has left, at this rate.
+    /// Queues a message and returns the time at which it has been sent at this rate.
     pub fn leave(&mut self, now: Duration, bytes: u64, rate: u64, urgent: bool) -> Duration {
         let takes = Duration::from_micros(bytes.saturating_mul(1_000_000) / rate.max(1));
         if urgent {

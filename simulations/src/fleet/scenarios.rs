@@ -1,7 +1,7 @@
-//! What a fleet is asked to show, each as one command: `cargo sim fleet NAME`, in two sizes.
+//! The fleet scenarios. Each runs as `cargo sim fleet NAME`, in two sizes.
 //!
-//! A scenario builds a fleet, does something to it, and reports [`Finding`]s: a figure, and the bar it must not pass. The
-//! small size runs with the tests; the large one, with `--long`, is the one whose figures stand in `docs/benchmarks.md`.
+//! A scenario builds a fleet, exercises it, and reports [`Finding`]s: a measurement and its limit. The small size runs
+//! with the tests. The large one, with `--long`, produces the figures in `docs/benchmarks.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -22,21 +22,21 @@ use super::watch::Watch;
 use super::world::{Class, Fleet};
 use crate::rng::Rng;
 
-/// A figure and its bar.
+/// A measurement and its limit.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// What was counted.
+    /// The name of the measurement.
     pub what: String,
-    /// The figure.
+    /// The measured value.
     pub figure: f64,
     /// Its unit.
     pub unit: &'static str,
-    /// The most it may be; `None`: for information.
+    /// The upper limit. `None` if the value is only informational.
     pub most: Option<f64>,
 }
 
 impl Finding {
-    /// Whether it keeps within its bar.
+    /// Whether the value is within its limit.
     #[must_use]
     pub fn is_met(&self) -> bool {
         self.most.is_none_or(|most| self.figure <= most)
@@ -54,16 +54,16 @@ impl fmt::Display for Finding {
     }
 }
 
-/// How large.
+/// The size of a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Size {
-    /// With the tests.
+    /// Runs with the tests.
     Small,
-    /// By itself.
+    /// Runs on its own.
     Long,
 }
 
-/// A scenario by name.
+/// The function that runs a scenario.
 pub type Scenario = fn(Size, Safeguards, u64) -> Vec<Finding>;
 
 /// All scenarios.
@@ -83,7 +83,7 @@ pub const ALL: [(&str, &str, Scenario); 11] = [
 
 const TAG: usize = 40;
 
-/// Bytes a second of an uplink, unless a scenario says otherwise: 20 Mbit/s.
+/// The default uplink rate in bytes per second: 20 Mbit/s.
 pub(super) const UPLINK: u64 = 2_500_000;
 
 pub(super) fn finding(
@@ -99,8 +99,8 @@ fn say(scope: ScopeId) -> Say {
     Say { scope, kind: RecordKind::TAG, size: TAG, revokes: None }
 }
 
-/// Sites in regions of about so many, three to an uplink; the first is the authority, and one in `metered` pays by the
-/// byte.
+/// Places sites in regions of about `in_region`, three to an uplink. The first is the authority, and one in `metered`
+/// is metered.
 pub(super) fn places(count: u32, in_region: u32, metered: Option<u32>) -> Vec<SitePlacement> {
     let place = |number: u32| SitePlacement {
         region: Arc::from(format!("region-{}", number / in_region)),
@@ -130,7 +130,7 @@ fn at(sorted: &[Duration], share: f64) -> f64 {
     sorted.get(index).map_or(f64::INFINITY, Duration::as_secs_f64)
 }
 
-/// Records written here and there, one each `every`, by sites that are up and honest.
+/// Writes records at random sites that are up and honest, one per `every`.
 fn write_some(fleet: &mut Fleet, scope: ScopeId, count: u32, every: Duration, rng: &mut Rng) -> Vec<u32> {
     let mut written = Vec::new();
     for _ in 0..count {
@@ -147,7 +147,7 @@ fn write_some(fleet: &mut Fleet, scope: ScopeId, count: u32, every: Duration, rn
     written
 }
 
-/// Of the records, how many site-record pairs are missing among sites that are up, honest and may hold them.
+/// Counts the missing site-record pairs among sites that are up, honest and may hold the records.
 fn missing(fleet: &Fleet, records: &[u32]) -> f64 {
     let mut missing = 0_u32;
     for record in records {
@@ -161,7 +161,7 @@ fn missing(fleet: &Fleet, records: &[u32]) -> f64 {
     f64::from(missing)
 }
 
-/// Sites that can't be reached from the first over neighbours, of those that are up.
+/// Counts the running sites that are unreachable from the first through neighbours.
 fn cut_off(fleet: &Fleet) -> f64 {
     let up = |number: &SiteNumber| fleet.sites[*number as usize].up && !fleet.sites[*number as usize].captured;
     let numbers: Vec<SiteNumber> = (0..).take(fleet.sites.len()).filter(up).collect();
@@ -192,7 +192,7 @@ fn spread(
     let mut rng = Rng::from_seed(seed);
     let mut fleet = Fleet::new(charter, Delays::all(Duration::from_millis(delay)), UPLINK, safeguards, seed);
     fleet.run(Duration::from_secs(90));
-    // What comes first finds every link eager.
+    // Warm up: the first records find every link eager.
     write_some(&mut fleet, scope, 40, Duration::from_millis(500), &mut rng);
     fleet.run(Duration::from_secs(30));
     fleet.reach.clear();
@@ -237,7 +237,7 @@ fn revocation(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
     let scope = charter.project("everyone", None);
     let trust = charter.trust();
     let mut rng = Rng::from_seed(seed);
-    // Uplinks of 256 kbit/s, which the load beside it fills.
+    // Uplinks of 256 kbit/s, which the background load saturates.
     let mut fleet = Fleet::new(charter, Delays::all(Duration::from_millis(50)), 32_000, safeguards, seed);
     // One site in twenty floods its neighbours or withholds.
     capture(&mut fleet, (0..count).filter(|number| number % 20 == 7), |number| {
@@ -248,7 +248,7 @@ fn revocation(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
     let mut lack = 0.0;
     let mut linked = 0;
     for n in 0..5 {
-        // Forty records a second beside it.
+        // Background load of forty records a second.
         write_some(&mut fleet, scope, 200, Duration::from_millis(25), &mut rng);
         let victim = 7 + 20 * n;
         let node = fleet.charter.key(victim);
@@ -367,7 +367,7 @@ fn partition(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
     ]
 }
 
-/// A fleet in which most projects are for a few sites, watched.
+/// Builds a watched fleet in which most projects are restricted to a few sites.
 fn secretive(count: u32, projects: u32, safeguards: Safeguards, seed: u64) -> (Fleet, Vec<ScopeId>, Rng) {
     let mut charter = Charter::new(places(count, 20, Some(25)));
     let mut rng = Rng::from_seed(seed).fork("private");
@@ -392,13 +392,13 @@ fn private(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
     for (n, scope) in scopes.iter().enumerate() {
         all.extend(write_some(&mut fleet, *scope, 3, Duration::from_millis(200), &mut rng));
         for site in 0..count {
-            // Every second one of those who may holds an image of it.
+            // Every second entitled site holds an image of the project.
             if fleet.charter.may(site, scope) && site % 2 == 0 {
                 fleet.hold(site, *scope, Digest::sha256(&[&scope.0[..], &site.to_le_bytes()].concat()));
             }
         }
         if n % 4 == 0 {
-            // What they covet they have heard of, and know how to ask for.
+            // The attackers already know the ids to request.
             let records = all.iter().map(|record| fleet.archive.get(*record).notice.id);
             fleet.captor.coveted = (scopes[1..].to_vec(), records.map(|id| ShortRecordId::of(&id)).collect());
         }
@@ -410,7 +410,7 @@ fn private(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
     fleet.run(Duration::from_secs(60));
     fleet.part(|_| 0);
     fleet.run(Duration::from_secs(1200));
-    // Who looks for an image finds somebody who has it, among those it may ask.
+    // A site that searches for an image finds a holder among the sites that it may query.
     let mut unknown = 0.0;
     for scope in &scopes[1..] {
         let members: Vec<SiteNumber> = (0..count)
@@ -419,7 +419,8 @@ fn private(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
         for holder in members.iter().filter(|site| **site % 2 == 0) {
             let image = Digest::sha256(&[&scope.0[..], &holder.to_le_bytes()].concat());
             for site in members.iter().filter(|site| *site != holder) {
-                // A region's sites hear of each other's images; what is farther is found by filters of neighbours.
+                // Sites learn the holdings of their own region. Images farther away are found through neighbours'
+                // filters.
                 if fleet.charter.place(*site).region == fleet.charter.place(*holder).region
                     && !fleet.charter.place(*site).is_metered
                     && !fleet.charter.place(*holder).is_metered
@@ -547,7 +548,7 @@ fn hour(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
     );
     let mut all = Vec::new();
     for minute in 0..minutes {
-        // A site goes, one comes back, ten records are written.
+        // One site stops, one restarts, and ten records are written.
         let site = 1 + u32::try_from(rng.below(u64::from(count) - 1)).unwrap_or(0);
         fleet.stop(site);
         if minute % 3 == 2 {
@@ -585,7 +586,7 @@ mod tests {
         }
     }
 
-    /// Without a safeguard a bar is passed: none that can't fail.
+    /// Asserts that a limit is exceeded without a safeguard, which shows that the check can fail.
     fn needs(scenario: Scenario, safeguards: Safeguards, bar: &str) {
         needs_in(1, scenario, safeguards, bar);
     }
@@ -641,7 +642,8 @@ mod tests {
         needs(churn, Safeguards { meet: false, ..Safeguards::default() }, "missing");
     }
 
-    /// One that withholds is met first and says nothing; the member with the record, told to come back, met others instead.
+    /// The first peer withholds. The member with the record, asked to retry, used to reconcile with other peers
+    /// instead.
     #[test]
     fn who_was_told_to_come_back_meets_the_same_site() {
         assert!(private(Size::Small, Safeguards::default(), 13).iter().all(Finding::is_met));

@@ -22,28 +22,28 @@ use super::charter::{Charter, Safeguards, Seen, SiteNumber};
 use super::world::Wire;
 use crate::rng::Rng;
 
-/// Most bytes read ahead from a neighbour that is to be read slowly: what a stream's window lets in.
+/// The most bytes buffered from a throttled neighbour: the size of a stream's window.
 const WINDOW: usize = 4 * 1024 * 1024;
 
 /// The wall clock at the start of a fleet.
 const EPOCH: Timestamp = Timestamp(1_800_000_000_000);
 
-/// What a site wants done.
+/// An effect that a site requests.
 #[derive(Debug)]
 pub enum Out {
-    /// Send.
+    /// Sends a message.
     Send(NodeKey, Wire),
-    /// Dial.
+    /// Dials a peer.
     Dial(NodeKey),
-    /// Close the connection; the overlay said so.
+    /// Closes the connection at the overlay's request.
     Close(NodeKey),
-    /// Close the connection: the peer did wrong.
+    /// Closes the connection because the peer misbehaved.
     Blame(NodeKey),
-    /// So many records are pushed to somebody.
+    /// The number of records being pushed to a peer.
     Pushing(u64),
-    /// Records of a reconciliation: the lane goes on when these have left.
+    /// Records of a reconciliation. The lane continues once they are sent.
     Lane(ReconcileId, u8, Wire),
-    /// These are new here.
+    /// Records that are new at this site.
     New(Vec<u32>, RecordArrival),
 }
 
@@ -58,24 +58,24 @@ pub struct Context<'a> {
     pub now: Duration,
 }
 
-/// See the module.
+/// A simulated site.
 #[derive(Debug)]
 pub struct Site {
-    /// Which.
+    /// Its index.
     pub number: SiteNumber,
-    /// What it holds.
+    /// Its records.
     pub shelf: Shelf,
-    /// Who ended, as far as it knows.
+    /// The revoked sites that it knows of.
     pub revoked: BTreeSet<NodeKey>,
     /// Whether it runs.
     pub up: bool,
-    /// Whether somebody else runs it: what it does then is in `capture`.
+    /// Whether an attacker runs it. See `capture` for its behaviour then.
     pub captured: bool,
-    /// Whom it has a connection with.
+    /// Its connections, by peer.
     pub connected: BTreeMap<NodeKey, u64>,
     /// The machine.
     pub machine: SiteMachine,
-    /// What it has of images, which outlives a restart.
+    /// Its images, which survive a restart.
     images: BTreeMap<ScopeId, Vec<Digest>>,
     audiences: Vec<Audience>,
     safeguards: Safeguards,
@@ -83,15 +83,15 @@ pub struct Site {
     /// The open streams of reconciliations, each with the number of records received.
     streams: BTreeMap<ReconcileId, usize>,
     paused: BTreeMap<NodeKey, (Duration, VecDeque<Vec<u8>>, usize)>,
-    /// Who was cut off for doing wrong.
+    /// The peers that were disconnected for misbehaving.
     pub blamed: BTreeMap<NodeKey, u32>,
-    /// What it wants done.
+    /// Its pending effects.
     pub out: Vec<Out>,
     rng: Rng,
 }
 
 impl Site {
-    /// A site that starts.
+    /// Creates a running site.
     #[must_use]
     pub fn new(number: SiteNumber, charter: &Charter, safeguards: Safeguards, mut rng: Rng) -> Self {
         Self {
@@ -119,7 +119,7 @@ impl Site {
         Seen { charter, me: *number, revoked, audiences, safeguards: *safeguards }
     }
 
-    /// Its power goes: records and the passive view stay.
+    /// Cuts its power. Records and the passive view survive.
     pub fn stop(&mut self) {
         self.up = false;
         self.connected.clear();
@@ -128,7 +128,7 @@ impl Site {
         self.out.clear();
     }
 
-    /// It starts again.
+    /// Restarts the site.
     pub fn start(&mut self, charter: &Charter, now: Duration) {
         self.up = true;
         self.machine = machine(self.number, charter, self.safeguards, self.passive.clone(), now, &mut self.rng);
@@ -148,7 +148,7 @@ impl Site {
         }
     }
 
-    /// Once a second.
+    /// Runs the tick that is due once a second.
     pub fn tick(&mut self, at: Context<'_>) {
         let mut status = PresenceFields { version: "1.0.0".into(), ..PresenceFields::default() };
         status.counts.records = self.shelf.len() as u64;
@@ -157,7 +157,7 @@ impl Site {
         self.resume(at);
     }
 
-    /// The broadcast's moment has come.
+    /// Handles the broadcast timer.
     pub fn wake(&mut self, at: Context<'_>) {
         self.drive(SiteInput::Wake, at);
         self.resume(at);
@@ -172,25 +172,25 @@ impl Site {
         }
     }
 
-    /// A connection is there.
+    /// Handles a new connection.
     pub fn connect(&mut self, peer: NodeKey, dialled: bool, at: Context<'_>) {
         self.paused.remove(&peer);
         self.drive(SiteInput::Connected { peer, dialled }, at);
     }
 
-    /// A connection is gone.
+    /// Handles a closed connection.
     pub fn closed(&mut self, peer: NodeKey, at: Context<'_>) {
         self.connected.remove(&peer);
         self.paused.remove(&peer);
         self.drive(SiteInput::Closed(peer), at);
     }
 
-    /// Something arrived.
+    /// Handles a received message.
     pub fn hear(&mut self, peer: NodeKey, wire: Wire, at: Context<'_>) {
         match (wire, self.paused.get_mut(&peer)) {
             (Wire::Gossip(topic, bytes), _) => self.drive(SiteInput::Gossip(peer, topic, &bytes), at),
             (Wire::Cast(bytes), Some((_, held, size))) => {
-                // Beyond its window a sender waits; what it drops itself is its own affair.
+                // A sender blocks beyond its window. Any drops on its side are not modelled here.
                 if *size + bytes.len() <= WINDOW {
                     *size += bytes.len();
                     held.push_back(bytes);
@@ -202,7 +202,7 @@ impl Site {
                 if let ReconcileFrame::Records(bytes) = &frame {
                     return self.receive_records(id, bytes, at);
                 }
-                // The first question opens the stream.
+                // The first request opens the stream.
                 if began && matches!(frame, ReconcileFrame::Ask(_)) && !self.streams.contains_key(&id) {
                     self.streams.insert(id, 0);
                     self.drive(SiteInput::ReconcileRequested(id), at);
@@ -289,8 +289,8 @@ impl Site {
         for (record, value) in records {
             let id = record.id();
             let number = at.archive.number_of(&id);
-            // Every site checks alike: one that is in the archive was checked when it was signed, and comes with the bytes
-            // it has there. Anything else is checked here.
+            // All sites validate alike, so a record from the archive with unchanged bytes was validated when it was
+            // signed. Anything else is validated here.
             match number.filter(|_| !hostile) {
                 Some(number) if value == at.archive.get(number).sheet().value => valid.push(number),
                 Some(_) | None => {
@@ -304,7 +304,7 @@ impl Site {
         self.take(valid, RecordArrival::Pushed(from), at);
     }
 
-    /// These are kept from now on.
+    /// Stores these records.
     pub fn take(&mut self, mut numbers: Vec<u32>, came: RecordArrival, at: Context<'_>) {
         let seen = self.seen(at.charter);
         numbers.retain(|number| seen.may_hold(&seen.me(), &at.archive.get(*number).notice.scope));
@@ -324,20 +324,20 @@ impl Site {
         self.drive(SiteInput::Stored(&stored, came), at);
     }
 
-    /// It has an image from now on.
+    /// Adds an image to its holdings.
     pub fn keep_image(&mut self, scope: ScopeId, image: Digest) {
         self.images.entry(scope).or_default().push(image);
         self.machine.holdings.hold(scope, image, Some(HoldingState::Complete));
     }
 
-    /// Who is said to have an image, best first.
+    /// Returns the peers that claim to hold an image, best first.
     #[must_use]
     pub fn candidates(&self, scope: ScopeId, image: Digest, charter: &Charter, now: Duration) -> Vec<NodeKey> {
         let fresh = |site: &NodeKey| self.machine.presence.is_fresh(site, now);
         self.machine.holdings.candidates(scope, &[image], now, &self.seen(charter), &fresh)
     }
 
-    /// A peer that was said to have an image did not give it.
+    /// Records that a peer failed to deliver an image that it claimed.
     pub fn was_told_falsely(&mut self, peer: NodeKey, scope: ScopeId, now: Duration) {
         if self.safeguards.standing {
             self.machine.holdings.answered(peer, scope, 1, 0, now);

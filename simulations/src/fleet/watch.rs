@@ -1,8 +1,8 @@
-//! Private stays private: every message of an honest site is searched for what its receiver must not hear of.
+//! A leak detector: every message of an honest site is searched for data that its receiver must not learn.
 //!
-//! [`Watch`] looks at bytes, not at what they mean: no machine can forget to mention something to it. It knows the first
-//! eight bytes of every scope id, record id, image digest and project name that is not for all; a message to a site without the right
-//! that holds one of them is a breach. Names must therefore have eight bytes at least.
+//! [`Watch`] scans raw bytes, so it does not depend on any state machine reporting to it. It knows the first eight
+//! bytes of every restricted scope id, record id, image digest and project name. A message that carries one of them to
+//! a site without the right is a breach. Names must therefore be at least eight bytes long.
 
 use std::collections::BTreeMap;
 
@@ -13,21 +13,21 @@ use protocol::record::ScopeId;
 use super::charter::{Charter, SiteNumber};
 use super::world::Wire;
 
-/// See the module.
+/// The leak detector.
 #[derive(Debug, Default)]
 pub struct Watch {
     needles: BTreeMap<[u8; 8], ScopeId>,
-    /// A quick no for most places: one bit for each first two bytes.
+    /// A prefilter with one bit for each two-byte prefix.
     first: Vec<u64>,
     narrow: std::collections::BTreeSet<ScopeId>,
-    /// Bytes looked at.
+    /// The number of bytes scanned.
     pub bytes: u64,
-    /// Messages that said what they must not: `(from, to, scope)`.
+    /// Messages that leaked: `(from, to, scope)`.
     pub breaches: Vec<(SiteNumber, SiteNumber, ScopeId)>,
 }
 
 impl Watch {
-    /// Protects the narrow scopes of a charter.
+    /// Protects the restricted scopes of a charter.
     #[must_use]
     pub fn over(charter: &Charter) -> Self {
         let mut watch = Self { first: vec![0; 1024], ..Self::default() };
@@ -62,7 +62,7 @@ impl Watch {
         }
     }
 
-    /// Looks at a message.
+    /// Scans a message.
     pub fn look(&mut self, charter: &Charter, from: SiteNumber, to: SiteNumber, wire: &Wire) {
         let bytes = wire.bytes();
         self.bytes += bytes.len() as u64;

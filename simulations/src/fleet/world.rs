@@ -1,7 +1,7 @@
-//! The fleet: its sites, its links, its clock, and what is counted.
+//! The fleet: its sites, links, clock and counters.
 //!
-//! [`Fleet`] owns everything. It is driven from outside: run to a moment, write a record, cut, stop, look. What happens
-//! next is the earliest event, in the order in which events were put there; a seed decides a run completely.
+//! [`Fleet`] owns everything, and the caller drives it: run, write a record, partition, stop, inspect. Events run in
+//! order of time and then of insertion, so the seed determines a run completely.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -22,23 +22,23 @@ use super::site::{Context, Out, Site};
 use super::watch::Watch;
 use crate::rng::Rng;
 
-/// How much an uplink's queue may hold, as time.
+/// The capacity of an uplink's queue, as sending time.
 const AHEAD: Duration = Duration::from_millis(500);
 
 const TICK: Duration = Duration::from_secs(1);
 
-/// What travels over a connection.
+/// A message on a connection.
 #[derive(Clone, Debug)]
 pub enum Wire {
-    /// Of the overlay, the presence or the holdings.
+    /// An overlay, presence or holdings message.
     Gossip(GossipTopic, Vec<u8>),
-    /// Of the broadcast.
+    /// A broadcast message.
     Cast(Vec<u8>),
-    /// Of the broadcast, on the stream that is read first.
+    /// A broadcast message on the priority stream.
     Urgent(Vec<u8>),
-    /// Of a meeting; whether the sender began it.
+    /// A reconciliation message.
     Meet {
-        /// Whether the sender began it.
+        /// Whether the sender started the reconciliation.
         began: bool,
         /// The number of its stream.
         number: u64,
@@ -48,7 +48,7 @@ pub enum Wire {
 }
 
 impl Wire {
-    /// What it says.
+    /// The payload.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         match self {
@@ -87,22 +87,22 @@ impl Wire {
     }
 }
 
-/// What bytes are spent on.
+/// A category of traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Class {
-    /// Neighbours.
+    /// Overlay membership.
     Overlay,
     /// New records and their announcement.
     Broadcast,
-    /// Who is there.
+    /// Presence gossip.
     Presence,
-    /// Who has what.
+    /// Holdings gossip.
     Holdings,
-    /// Finding out what differs.
+    /// Finding the differences between sites.
     Reconcile,
     /// Records that differed.
     Records,
-    /// Keeping connections open.
+    /// Keep-alive probes.
     Open,
 }
 
@@ -149,19 +149,19 @@ struct Connection {
     last: Duration,
 }
 
-/// How far a record has come.
+/// The propagation of a record.
 #[derive(Clone, Debug)]
 pub struct Reach {
-    /// When it was written.
+    /// The time of writing.
     pub written: Duration,
-    /// How long it took to each site that has it, in the order of arrival.
+    /// The delay to each site that has it, in order of arrival.
     pub took: Vec<Duration>,
 }
 
-/// See the module.
+/// A simulated fleet of sites.
 #[derive(Debug)]
 pub struct Fleet {
-    /// Who is in it.
+    /// The members and their rights.
     pub charter: Charter,
     /// All records.
     pub archive: Archive,
@@ -169,22 +169,22 @@ pub struct Fleet {
     pub sites: Vec<Site>,
     /// Bytes of each site.
     pub traffic: Vec<Traffic>,
-    /// Bytes by what they are spent on.
+    /// Bytes by category.
     pub spent: BTreeMap<Class, u64>,
-    /// How far records came that are tracked.
+    /// The propagation of tracked records.
     pub reach: BTreeMap<u32, Reach>,
-    /// Records pushed to somebody, and those that were the first copy there.
+    /// The number of records pushed, and of those that were the receiver's first copy.
     pub pushed: (u64, u64),
-    /// What must not be said to whom.
+    /// The leak detector.
     pub watch: Option<Watch>,
-    /// Who runs the captured.
+    /// The attacker that runs the captured sites.
     pub captor: Captor,
-    /// Changes of direction between two sites that meet, by the pair.
+    /// Changes of direction between two reconciling sites, by pair.
     pub flights: BTreeMap<(SiteNumber, SiteNumber), (SiteNumber, u32)>,
-    /// Most bytes of records on their way at one time.
+    /// Bytes of records in flight, with their peak.
     pub in_flight: (u64, u64),
     delays: Delays,
-    /// Bytes a second a site can send.
+    /// The uplink rate of a site in bytes per second.
     rate: u64,
     uplinks: Vec<Uplink>,
     wakes: Vec<Option<Duration>>,
@@ -201,7 +201,7 @@ fn pair(a: SiteNumber, b: SiteNumber) -> (SiteNumber, SiteNumber) {
 }
 
 impl Fleet {
-    /// Sites that start within a few seconds of each other.
+    /// Creates sites that start within a few seconds of each other.
     #[must_use]
     pub fn new(charter: Charter, delays: Delays, rate: u64, safeguards: Safeguards, seed: u64) -> Self {
         let rng = Rng::from_seed(seed);
@@ -251,7 +251,7 @@ impl Fleet {
         self.queue.push(Reverse(Planned { at, place: self.next, event }));
     }
 
-    /// Runs on for so long.
+    /// Advances the simulation by `time`.
     pub fn run(&mut self, time: Duration) {
         let until = self.now + time;
         while self.queue.peek().is_some_and(|Reverse(planned)| planned.at <= until) {
@@ -309,7 +309,7 @@ impl Fleet {
         }
     }
 
-    /// Lets a site do something, and carries out what it wants.
+    /// Runs `act` on a site, and carries out its effects.
     fn at(&mut self, number: SiteNumber, act: impl FnOnce(&mut Site, Context<'_>)) {
         let site = &mut self.sites[number as usize];
         if site.up {
@@ -407,7 +407,7 @@ impl Fleet {
         self.at(from, |site, at| site.connect(b, true, at));
     }
 
-    /// Sends; when it has left, and over which connection.
+    /// Sends a message. Returns the time at which it leaves, and the connection.
     fn send(&mut self, from: SiteNumber, peer: NodeKey, wire_: Wire) -> Option<(Duration, u64)> {
         let to = self.charter.number(&peer)?;
         let connection = *self.sites[from as usize].connected.get(&peer)?;
@@ -437,7 +437,7 @@ impl Fleet {
         }
         let urgent = matches!(wire_, Wire::Urgent(_));
         let left = self.uplinks[from as usize].leave(self.now, bytes, self.rate, urgent);
-        // A connection takes so much ahead of what the uplink can send, and then no more.
+        // A connection buffers only a limited amount ahead of the uplink.
         if !urgent && left > self.now + AHEAD {
             self.sites[from as usize].machine.congested(&peer, left - AHEAD);
         }
@@ -463,13 +463,13 @@ impl Fleet {
         }
     }
 
-    // What is done to it.
+    // Operations for scenarios.
 
     fn time(&self) -> HybridTime {
         HybridTime::at(Timestamp(1_800_000_000_000).plus(self.now))
     }
 
-    /// A site writes a record now, which is tracked.
+    /// Writes a record at a site now, and tracks it.
     pub fn write(&mut self, site: SiteNumber, say: Say) -> u32 {
         let number = self.archive.write(self.charter.secret(site), self.time(), say);
         if let Some(watch) = &mut self.watch {
@@ -480,7 +480,7 @@ impl Fleet {
         number
     }
 
-    /// A record that was written long ago, held by these sites.
+    /// Adds an old record to these sites.
     pub fn seed(&mut self, author: SiteNumber, at: Timestamp, say: Say, held: impl Iterator<Item = SiteNumber>) -> u32 {
         let number = self.archive.write(self.charter.secret(author), HybridTime::at(at), say);
         if let Some(watch) = &mut self.watch {
@@ -492,7 +492,7 @@ impl Fleet {
         number
     }
 
-    /// A site has an image from now on.
+    /// Adds an image to a site's holdings.
     pub fn hold(&mut self, site: SiteNumber, scope: ScopeId, image: Digest) {
         if let Some(watch) = &mut self.watch {
             watch.protect_image(scope, &image);
@@ -500,7 +500,7 @@ impl Fleet {
         self.sites[site as usize].keep_image(scope, image);
     }
 
-    /// Sites of different groups can't reach each other from now on; all of one group can.
+    /// Partitions the fleet: only sites of the same group can reach each other.
     pub fn part(&mut self, group: impl Fn(SiteNumber) -> u8) {
         for number in (0..).take(self.sites.len()) {
             self.groups[number as usize] = group(number);
@@ -511,7 +511,7 @@ impl Fleet {
         }
     }
 
-    /// Both come to know after a while.
+    /// Drops a connection. Both ends notice after the timeout.
     fn lose(&mut self, a: SiteNumber, b: SiteNumber) {
         if let Some(Connection { number, .. }) = self.connections.remove(&(a, b)) {
             self.plan(self.now + GIVEN_UP, Event::Closed { site: a, peer: b, connection: number });
@@ -519,7 +519,7 @@ impl Fleet {
         }
     }
 
-    /// A site goes without a word.
+    /// Stops a site without notice to its peers.
     pub fn stop(&mut self, site: SiteNumber) {
         let mine: Vec<_> = self.connections.keys().filter(|(a, b)| *a == site || *b == site).copied().collect();
         for (a, b) in mine {
@@ -528,7 +528,7 @@ impl Fleet {
         self.sites[site as usize].stop();
     }
 
-    /// It is back.
+    /// Restarts a site.
     pub fn start(&mut self, site: SiteNumber) {
         let now = self.now;
         if !self.sites[site as usize].up {
@@ -536,7 +536,7 @@ impl Fleet {
         }
     }
 
-    /// Forgets what was counted.
+    /// Resets the counters.
     pub fn count_anew(&mut self) {
         self.traffic.iter_mut().for_each(|traffic| *traffic = Traffic::default());
         self.spent.clear();

@@ -1,5 +1,5 @@
-//! The invariants of a mesh of sites, as far as the event log tells: who acknowledged what, who said what at which
-//! place, and what each site shows in the end.
+//! The invariants of a mesh of sites, checked from the event log: acknowledgements, the record at each position, and
+//! each site's final view.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,14 +7,14 @@ use super::{Invariant, Violation, require};
 use crate::event_log::Event;
 use crate::network::NodeId;
 
-/// What the log says about sites.
+/// The state of the sites according to the log.
 #[derive(Debug)]
 pub(super) struct Sites {
-    /// What each site must find after a crash.
+    /// The records that each site must find after a crash.
     acknowledged: BTreeMap<NodeId, BTreeSet<String>>,
-    /// What was said at a place.
+    /// The record published at each position.
     said: BTreeMap<(NodeId, u64, u64), String>,
-    /// Sites that were set back while they ran.
+    /// Sites that were reverted while running.
     reverted: BTreeSet<NodeId>,
     /// Hashes of all records and of the view, and the conflicts.
     union: Option<(String, String, Vec<String>)>,
@@ -34,7 +34,7 @@ impl Sites {
             Event::Said { node, life, seq, record } => self.said(*node, *life, *seq, record),
             Event::Opened { node, found } => self.opened(*node, found),
             Event::SetBack { node, alive, .. } => {
-                // What it must find from here on is what it acknowledges from here on: others hold the rest, or nobody.
+                // From here on it must find only what it acknowledges anew. Other sites hold the rest, or none does.
                 self.acknowledged.remove(node);
                 if *alive {
                     self.reverted.insert(*node);
@@ -174,7 +174,7 @@ mod tests {
         Event::SteppedBack { node: NODE, withdrawn: names(withdrawn), written: names(written) }
     }
 
-    /// What all hold together: two records that are in conflict, and what one site shows that shows just that.
+    /// Returns the union of all sites, with two conflicting records, and a site's view that matches it.
     fn end() -> (Event, Event) {
         let (records, view, conflicts) = ("ab".to_owned(), "live a".to_owned(), names(&["tag"]));
         let union = Event::Union { records: records.clone(), view: view.clone(), conflicts: conflicts.clone() };
@@ -182,7 +182,7 @@ mod tests {
         (union, Event::Shows { node: NODE, count: 2, records, view, conflicts, unfound, behind })
     }
 
-    /// What is broken when the site shows something else.
+    /// Returns the invariant that breaks when the site's view differs.
     fn broken_by_showing(other: impl FnOnce(&mut Event)) -> Option<Invariant> {
         let (union, mut shows) = end();
         other(&mut shows);
@@ -233,7 +233,7 @@ mod tests {
         });
         let found = Some(Invariant::WhatWasAcknowledgedIsFoundAtEverySite);
         assert_eq!(unfound, found);
-        // What a wrong clock wrote is written again, all of it.
+        // All records written with a wrong clock must be rewritten.
         assert_eq!(broken_by(vec![wrote("a"), stepped_back(&["a", "b"], &["c", "d"])]), None);
         assert_eq!(broken_by(vec![wrote("a"), stepped_back(&["a", "b"], &["c"])]), found);
         assert_eq!(broken_by(vec![wrote("z"), stepped_back(&["a"], &[])]), None, "nobody was told that it is written");
@@ -262,12 +262,12 @@ mod tests {
         assert_eq!(broken_by(vec![wrote("a"), opened(&["a", "b"])]), None);
         assert_eq!(broken_by(vec![wrote("a"), opened(&["b"])]), lost);
         assert_eq!(broken_by(vec![Event::Wrote { node: OTHER, record: "a".into() }, opened(&[])]), None);
-        // A restore takes what came before it, and nothing that comes after.
+        // A restore may lose earlier records, but no later ones.
         assert_eq!(broken_by(vec![wrote("a"), set_back(false), opened(&[])]), None);
         assert_eq!(broken_by(vec![set_back(false), wrote("a"), opened(&[])]), lost);
         let ended = Event::EndedSite { node: NODE, how: String::new() };
         assert_eq!(broken_by(vec![wrote("a"), ended, opened(&[])]), None);
-        // What was written again takes the place of what was withdrawn.
+        // Rewritten records replace the withdrawn ones.
         assert_eq!(broken_by(vec![wrote("a"), stepped_back(&["a"], &["b"]), opened(&["b"])]), None);
         assert_eq!(broken_by(vec![wrote("a"), stepped_back(&["a"], &["b"]), opened(&["a"])]), lost);
     }

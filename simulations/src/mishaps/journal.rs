@@ -24,7 +24,7 @@ pub(super) struct Write {
     pub(super) past: Past,
 }
 
-/// What a site knows of a tag or manifest before it writes.
+/// A site's knowledge of a tag or manifest before it writes.
 #[derive(Default)]
 pub(super) struct Past {
     /// The versions that count there. The write must replace them.
@@ -36,7 +36,7 @@ pub(super) struct Past {
 #[derive(Default)]
 pub(super) struct Journal {
     writes: BTreeMap<Topic, Vec<Write>>,
-    /// Deletes of projects that nobody took back.
+    /// Project deletes that were not undone.
     pub(super) closings: Vec<(ScopeId, RecordId)>,
 }
 
@@ -65,7 +65,7 @@ impl Journal {
         }
     }
 
-    /// Checks a site that has heard from all others. A push is a head exactly if it counts and no write that counts
+    /// Checks a site that has synced with all others. A push is a head exactly if it counts and no write that counts
     /// replaced it.
     pub(super) fn check(
         &self,

@@ -18,7 +18,7 @@ const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 
-/// How often each kind of event happened.
+/// The number of events of each kind.
 pub type MishapCounts = BTreeMap<&'static str, u64>;
 
 /// The invariant that a schedule broke, and how.
@@ -27,7 +27,7 @@ pub enum MishapViolation {
     /// Sites with the same records differ, or never get the same records.
     #[error("views differ: {0}")]
     ViewsDiffer(String),
-    /// An acknowledged write is gone although nobody replaced it, or bytes went before their thirty days.
+    /// An acknowledged write is gone although nobody replaced it, or bytes were deleted before their thirty days.
     #[error("lost: {0}")]
     Lost(String),
     /// Something that was deleted, replaced or voided is in force.
@@ -62,9 +62,9 @@ pub enum MishapDefect {
 /// The result of one schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MishapRun {
-    /// What happened, a line for each event.
+    /// A line for each event.
     pub log: Vec<String>,
-    /// The same, counted.
+    /// The number of events of each kind.
     pub counts: MishapCounts,
     /// The first violation.
     pub violation: Option<MishapViolation>,

@@ -325,7 +325,7 @@ impl Schedule {
         Ok(())
     }
 
-    /// What a site does after its records changed.
+    /// Runs a site's follow-up work after its records changed.
     fn settle(&mut self, at: usize) -> Step {
         if !self.sites[at].has_changed() {
             return Ok(());

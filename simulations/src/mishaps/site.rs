@@ -14,7 +14,7 @@ use protocol::{Digest, RepositoryName, Timestamp};
 
 use super::{DAY, MishapDefect, MishapViolation, refused};
 
-/// For how long bytes must outlast their image.
+/// The time for which bytes must outlast their image.
 const HOLD: u64 = 30 * DAY;
 
 /// A project with its only repository.
@@ -41,14 +41,14 @@ pub(super) struct Site {
     pub(super) skew: i64,
     /// Sites meet only within one side of a partition.
     pub(super) side: u64,
-    /// When records entered its set, by its own clock.
+    /// The arrival time of each record, by its own clock.
     pub(super) arrivals: BTreeMap<RecordId, Timestamp>,
     disk: Vec<Entry>,
     /// Records above its level. The ledger has them without their values, which makes them void.
     unread: BTreeMap<RecordId, StoredRecord>,
     images: BTreeMap<(ScopeId, Digest), Option<Hold>>,
     hold_clock: HoldClock,
-    /// How many records it had at the last [`Site::has_changed`].
+    /// Its number of records at the last [`Site::has_changed`].
     settled: usize,
 }
 
@@ -103,10 +103,10 @@ impl Site {
         news.map(|held| self.unread.get(&held.record.id()).unwrap_or(held).clone()).collect()
     }
 
-    /// Takes in these records, and those that have waited long enough.
+    /// Ingests these records, and those that have waited long enough.
     pub(super) fn receive(&mut self, records: Vec<StoredRecord>, now: u64) {
         let clock = self.clock(now);
-        // Version 0.2 takes no record before its time.
+        // Version 0.2 accepts no record dated in the future.
         let intake = Timestamp(clock.0 - if self.is_old() { TOLERATED_AHEAD.as_secs() * 1000 } else { 0 });
         for mut held in records {
             let id = held.record.id();
@@ -134,7 +134,7 @@ impl Site {
         self.receive(unread.into_values().collect(), now);
     }
 
-    /// Writes what a node writes by itself: its level, a pin, a receipt.
+    /// Writes the records that a node writes automatically: its level, a pin, a receipt.
     pub(super) fn keep_up(&mut self, now: u64) -> Result<(), MishapViolation> {
         if !self.is_old() {
             self.state_levels(self.ledger.trust().levels(self.ledger.key()).due(&self.identity.grant), now)?;

@@ -1,6 +1,7 @@
-//! `mesh revoke` at a site, and what the operators may expect from all their verdicts together.
+//! `mesh revoke` at a site, and the expected combined effect of all verdicts.
 //!
-//! The expectation follows from the times given and from what each authority had received. It reads no list.
+//! The expectation follows from the times given and from the records that each authority had received. It reads no
+//! list.
 
 use std::collections::BTreeSet;
 

@@ -54,7 +54,7 @@ fn an_island_of_two_that_was_away_for_400_days_brings_the_records_of_the_one_tha
     islands.sync("box", "twin");
     matter.push(islands.tag("twin", scope, "v1", "of the twin, which saw it"));
     islands.sync("box", "twin");
-    // The box dies with its disk. At home it is given up: retired.
+    // The box is lost with its disk, and is retired.
     islands.lose("box");
     islands.pass(300 * DAY);
     let ending = islands.revoke("north", "box", RevocationVerdict::Retired { farewell: None });
@@ -80,7 +80,7 @@ fn on_an_island_without_an_authority_grants_lapse_and_nobody_there_can_renew_the
     let (mut islands, scope) = Islands::with_project(&["box", "twin"]);
     islands.sync_all();
     islands.pass(181 * DAY);
-    // What the two write is valid, and each has only what the other says for itself.
+    // The records of both are valid, but each has only the other's own word for it.
     for (at, who) in [("box", "twin"), ("twin", "box")] {
         assert_eq!(islands.handshake(at, who), Handshake::RenewOnly);
     }

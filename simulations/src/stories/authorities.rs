@@ -1,4 +1,4 @@
-//! Authorities against each other, and authorities that fell.
+//! Conflicts between authorities, and compromised authorities.
 
 use protocol::ledger::WriteError;
 use protocol::record::{GrantAction, RecordId, ScopeId};
@@ -6,7 +6,7 @@ use protocol::trust::{RevocationVerdict, Suspension, VoidReason};
 
 use super::islands::{Islands, image, key, named, void, voids};
 
-/// One authority stops another, as of what it holds of it.
+/// Has one authority suspend another, as of the last record that it holds from it.
 fn suspend(islands: &mut Islands, by: &str, who: &str) -> RecordId {
     let life = islands.at(who).next().incarnation;
     let last = islands.at(by).last_of(&key(who), life).into_iter().collect();
@@ -50,7 +50,7 @@ fn two_authorities_accuse_each_other_and_the_sites_go_on_until_the_root_speaks()
         assert_eq!((void(ledger, &both), void(ledger, &ending)), (None, Some(VoidReason::Suspended(of_south))));
         assert_eq!(void(ledger, &by_box), Some(VoidReason::NoGrant));
     });
-    // The root speaks for north.
+    // The root lifts north's suspension.
     islands.sync_all();
     let lifted = lift(&mut islands, "north");
     islands.sync_all();
@@ -75,7 +75,7 @@ fn the_roots_word_lifts_every_suspension_it_had_seen() {
     use GrantAction::{Administer, Delete, Hold, Issue, Push, Tag};
     islands.admit("root", "east", &[Hold, Push, Tag, Delete, Administer, Issue]);
     islands.sync_all();
-    // The second accuser had heard of the first, and says so again later.
+    // The second accuser knew of the first suspension, and repeats its own later.
     let first = suspend(&mut islands, "north", "south");
     islands.sync_all();
     let second = suspend(&mut islands, "east", "south");
@@ -89,7 +89,7 @@ fn the_roots_word_lifts_every_suspension_it_had_seen() {
     islands.story().in_every_order(&[first, second, again, lifted, ending, tag], |ledger| {
         assert_eq!((void(ledger, &ending), void(ledger, &tag)), (None, Some(VoidReason::Revoked(ending))));
     });
-    // One that the root had not seen holds.
+    // A suspension that the root had not seen stays in force.
     let unseen = suspend(&mut islands, "north", "south");
     let late = islands.revoke("south", "north", RevocationVerdict::Retired { farewell: None });
     islands.sync_all();
@@ -109,7 +109,7 @@ fn a_compromised_authoritys_endorsements_are_worth_nothing() {
     let verdict = islands.compromised("south", "ci", [(scope, lists)], &[]);
     islands.heal(&["south", "paris", "north"]);
     assert_eq!(named(islands.at("paris"), scope, "v1"), Some(image("good")));
-    // The other authority fell too, and vouches for the evil.
+    // The other authority is compromised too, and endorses the malicious record.
     let (vouched, _) = islands.endorse("north", "ci", scope, &[bad]);
     islands.heal(&["south", "paris", "north", "root"]);
     assert_eq!(named(islands.at("paris"), scope, "v1"), Some(image("evil")), "so far its word counts");
@@ -148,7 +148,7 @@ fn a_compromised_authoritys_own_verdict_counts_if_a_named_authority_endorses_it(
     islands.story().in_every_order(&matter, |ledger| {
         assert_eq!(named(ledger, scope, "v1"), Some(image("evil")), "nobody else has judged ci yet");
     });
-    // South, which the root named, vouches for the verdict and for its list.
+    // South, which the root named, endorses the verdict and its list.
     let (in_trust, _) = islands.endorse("south", "north", trust, &[verdict]);
     let (in_app, _) = islands.endorse("south", "north", scope, &list);
     islands.sync_all();

@@ -1,4 +1,4 @@
-//! Sites whose clock, disk or key is not what they believe.
+//! Sites with a wrong clock, a restored disk or a copied key.
 
 use protocol::Timestamp;
 use protocol::ledger::{MAX_STRANGERS, MAX_WAITING, Reception, WriteError};
@@ -28,7 +28,7 @@ fn a_clock_ten_years_ahead_moves_nobody_elses_and_what_it_dated_is_written_again
     assert_eq!(named(islands.at("box"), scope, "v2"), Some(image("of paris")));
     let later = islands.tag("paris", scope, "v3", "later");
     assert!(time_of(&islands, "paris", &later) < START + DAY);
-    // The clock is put right, and the box restarts, twice.
+    // The clock is corrected, and the box restarts twice.
     let mut again = islands.set_clock("box");
     assert_eq!(again.len(), 2);
     islands.crash("box");
@@ -91,7 +91,7 @@ fn two_clocks_ten_years_ahead_that_believed_each_other_are_put_right_one_after_t
     assert_eq!(islands.sync("box", "twin"), []);
     islands.sync_all();
     islands.all_agree();
-    // The twin had seen the box's; whether that still shows does not matter: nothing is lost.
+    // The twin had seen the box's record. Nothing is lost, whether or not that is still visible.
     islands.story().in_every_order(&[], |ledger| {
         assert_eq!(named(ledger, scope, "v1"), Some(image("twin")));
         assert_eq!(named(ledger, scope, "v2"), Some(image("twin")));
@@ -128,7 +128,7 @@ fn a_box_without_a_clock_goes_on_from_what_it_holds_and_catches_up_when_it_learn
     let (mut islands, scope) = Islands::with_project(&["box", "paris"]);
     let seen = islands.tag("paris", scope, "v1", "seen");
     islands.sync("paris", "box");
-    // It boots: 1970.
+    // It boots with its clock at 1970.
     islands.pass(30 * DAY);
     islands.site_mut("box").clock = Clock::Booted(islands.now);
     islands.crash("box");
@@ -244,7 +244,7 @@ fn two_boxes_under_one_key_are_flagged_and_both_are_heard() {
         assert_eq!((view_of(ledger, scope, "v1").heads, voids(ledger).len()), (2, 0));
         assert_eq!((named(ledger, scope, "v2"), named(ledger, scope, "v3")), (Some(image("box")), Some(image("copy"))));
     });
-    // Both boxes find out, and each begins a life of its own.
+    // Both boxes find out, and each starts a new incarnation.
     islands.sync("paris", "box");
     islands.sync("paris", "copy");
     let third = [islands.tag("box", scope, "v4", "box"), islands.tag("copy", scope, "v5", "copy")];
@@ -343,7 +343,7 @@ fn strangers_fill_their_half_of_the_waiting_room_and_keep_nobody_out() {
         assert!(matches!(knock(&mut islands, n), Reception::Waits(_)));
     }
     assert_eq!(knock(&mut islands, MAX_WAITING as u64), Reception::NoRoom);
-    // Whoever is of now comes in as ever; who is a little early waits.
+    // A record with the current time is accepted as usual. One slightly in the future waits.
     let own = islands.tag("box", scope, "v1", "of now");
     islands.site_mut("box").clock = Clock::Off(11 * 60_000);
     let early = islands.tag("box", scope, "v1", "early");

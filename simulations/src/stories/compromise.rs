@@ -1,4 +1,4 @@
-//! Nodes that fell into other hands: what they wrote last is taken back, what they wrote before stands.
+//! Compromised nodes: their latest records are voided, and their earlier ones stay valid.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ fn what_a_captured_node_overwrote_comes_back_and_nothing_is_lost_while_lists_are
     islands.tag("ci", scope, "v2", "good 2");
     islands.tag("paris", scope, "v3", "good 3");
     islands.sync_all();
-    // The captured node overwrites everything, deletes, and writes as if it had done so long ago.
+    // The compromised node overwrites everything, deletes, and backdates its writes.
     let mut bad = vec![islands.tag("ci", scope, "v1", "evil"), islands.untag("ci", scope, "v2")];
     bad.push(islands.tag("ci", scope, "v3", "evil"));
     let (topic, value) = (tag_topic(scope, "v1"), evil());
@@ -70,7 +70,7 @@ fn endorsing_restores_the_good_that_the_authority_had_not_seen() {
     islands.heal(&["north", "paris", "south"]);
     assert_eq!(named(islands.at("paris"), scope, "v1"), None, "it is void, kept, and listed");
     assert_eq!(void(islands.at("paris"), &good), Some(VoidReason::NotEndorsed(verdict)));
-    // The other authority knows better, later.
+    // The other authority endorses the good record later.
     islands.pass(3 * DAY);
     let (later, _) = islands.endorse("south", "ci", scope, &[good]);
     islands.heal(&["north", "paris", "south"]);
@@ -153,7 +153,7 @@ fn ten_thousand_heads_of_a_captured_node_are_resolved_in_steps_and_the_site_stay
     let (mut islands, scope) = Islands::with_project(&["ci", "paris"]);
     islands.tag("paris", scope, "v1", "good");
     islands.sync("paris", "ci");
-    // Each in a life of its own, following nothing: none covers another.
+    // Each has its own incarnation and no predecessors, so none covers another.
     let value = evil();
     for n in 0..HEADS {
         let (topic, at) = (tag_topic(scope, "v1"), islands.now);
@@ -163,7 +163,7 @@ fn ten_thousand_heads_of_a_captured_node_are_resolved_in_steps_and_the_site_stay
         islands.site_mut("paris").ledger.take(held.record, held.value, now);
     }
     assert_eq!(view_of(islands.at("paris"), scope, "v1").heads, HEADS + 1);
-    // Other tags of the project don't notice.
+    // Other tags of the project are unaffected.
     islands.tag("paris", scope, "v2", "good 2");
     assert_eq!(named(islands.at("paris"), scope, "v2"), Some(image("good 2")));
     let mut steps = 0;
@@ -171,13 +171,13 @@ fn ten_thousand_heads_of_a_captured_node_are_resolved_in_steps_and_the_site_stay
         let before = view_of(islands.at("paris"), scope, "v1").heads;
         islands.tag("paris", scope, "v1", "good");
         let after = view_of(islands.at("paris"), scope, "v1").heads;
-        // Of the first step's predecessors none is paris's own, which it covers by its place.
+        // None of the first step's predecessors is paris's own record, which it covers by its position.
         assert!(after == 1 || (MAX_PREV as u64 - 1..=MAX_PREV as u64).contains(&(before - after)));
         steps += 1;
     }
     assert_eq!(steps, HEADS.div_ceil(MAX_PREV as u64 - 1));
     assert_eq!(named(islands.at("paris"), scope, "v1"), Some(image("good")));
-    // And then the verdict: one stroke.
+    // The verdict then voids them all at once.
     let (_, lists) = islands.endorse("north", "ci", scope, &[]);
     islands.compromised("north", "ci", [(scope, lists)], &[]);
     islands.send("north", "paris");

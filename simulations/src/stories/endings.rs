@@ -1,4 +1,4 @@
-//! Nodes that end, or end in part: retired, narrowed, lapsed.
+//! Nodes whose rights end fully or in part: retired, narrowed or lapsed.
 
 use protocol::record::{Position, RecordLookup};
 use protocol::trust::{Farewell, Handshake, RevocationVerdict, VoidReason};
@@ -10,7 +10,7 @@ fn retired_all_its_pushes_stand_also_those_only_a_partitioned_third_saw() {
     let (mut islands, scope) = Islands::with_project(&["ci", "paris", "oslo"]);
     let first = islands.tag("ci", scope, "v1", "a");
     islands.sync_all();
-    // oslo alone hears of these, one of them written when the authority had spoken already.
+    // Only oslo receives these. One of them is written after the authority's verdict.
     let second = islands.tag("ci", scope, "v2", "b");
     islands.sync("ci", "oslo");
     let ending = islands.revoke("north", "ci", RevocationVerdict::Retired { farewell: None });
@@ -37,7 +37,7 @@ fn retired_with_a_farewell_what_the_box_writes_afterwards_is_void_everywhere() {
     let farewell = islands.act("ci", |ledger, now| ledger.bid_farewell(&farewell, "admin", now)).unwrap();
     islands.sync("ci", "north");
     let ending = islands.revoke("north", "ci", RevocationVerdict::Retired { farewell: Some(farewell) });
-    // The box was sold with its disk, and goes on, also in a new life.
+    // The box was sold with its disk, and keeps writing, also in a new incarnation.
     let sold = islands.tag("ci", scope, "v1", "sold");
     islands.act("ci", |ledger, _| ledger.begin(protocol::record::Incarnation(77)));
     let reborn = islands.tag("ci", scope, "v2", "sold");

@@ -1,6 +1,6 @@
-//! The named scenarios of the mesh's records, one test each, on the real machines: [`protocol::ledger::Ledger`] with its
-//! set, trust, view, waiting room and clock. [`islands`] is the kit: sites that hand records over as bytes, each with a
-//! clock and a disk of its own, and a `Story`, which tells what was written again in every order that matters.
+//! Named scenarios for the mesh's records, one test each, on the real [`protocol::ledger::Ledger`] with its set, trust,
+//! view, waiting records and clock. [`islands`] is the test kit: sites with their own clock and disk that exchange
+//! records as bytes, and a `Story`, which replays the records in every order that matters.
 
 mod absence;
 mod authorities;

@@ -1,4 +1,4 @@
-//! Projects closed, made again, and filled beyond their quota while others did not know.
+//! Projects that are closed, recreated or filled beyond their quota without other sites knowing.
 
 use protocol::ledger::WriteError;
 use protocol::record::governed::Quota;
@@ -36,7 +36,7 @@ fn a_project_deleted_against_unseen_pushes_says_so_until_someone_has_looked() {
         assert_eq!((means(ledger).meant(), means(ledger).closed), (None, vec![scope]));
         assert!(named(ledger, scope, "v2").is_some() && voids(ledger).is_empty(), "no bytes go meanwhile");
     });
-    // A person looks, and says: away with it.
+    // A user reviews the project and deletes it again.
     let again = close(&mut islands, "south", scope);
     islands.sync_all();
     islands.story().in_every_order(&[seen, closing, unseen, again], |ledger| {
@@ -126,7 +126,7 @@ fn over_quota_after_a_merge_nothing_is_refused_retroactively() {
             (Some(image("paris")), Some(image("oslo")))
         );
     });
-    // A delete makes room; so does a quota raised at one site while another is lowering it: the later holds.
+    // A delete frees quota. So does raising it at one site while another lowers it: the later change wins.
     let digest = image("oslo");
     islands
         .act("oslo", |ledger, now| ledger.delete_manifest(scope, &super::islands::repository(), &digest, "x", now))

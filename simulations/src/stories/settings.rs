@@ -1,4 +1,4 @@
-//! Members and other settings changed at two sites at once, and records of versions to come.
+//! Members and other settings changed at two sites at once, and records of future versions.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use protocol::view::{Topic, ViewStore};
 
 use super::islands::{Forged, Islands, image, key, named, repository, secret, tag_topic, view_of, void, voids};
 
-// As Harbor counts its roles.
+// Harbor's role ids.
 const ADMIN: u32 = 1;
 const DEVELOPER: u32 = 2;
 const GUEST: u32 = 3;
@@ -95,7 +95,7 @@ fn a_member_removed_against_a_push_of_hers_ends_admission_and_the_push_stands() 
     });
 }
 
-/// A record of a format this version does not know, as a later one signs it.
+/// Builds a record in an unknown format, as a later version would sign it.
 fn of_format_9(by: &str, scope: ScopeId, now: u64, value: &[u8]) -> StoredRecord {
     let named = ValueRef { hash: ValueHash::of(value), len: u32::try_from(value.len()).unwrap() };
     let time = HybridTime::at(Timestamp(now));
@@ -127,7 +127,7 @@ fn kinds_and_formats_of_a_later_version_travel_untouched_through_an_old_site() {
         islands.site_mut("later").ledger.take(held.record, held.value, now);
     }
     let sent: Vec<StoredRecord> = strange.iter().map(|id| islands.at("later").set().get(id).unwrap()).collect();
-    // oslo hears of them from the old site alone, which was restarted in between.
+    // oslo receives them only from the old site, which was restarted in between.
     islands.sync("later", "old");
     islands.crash("old");
     islands.sync("old", "oslo");

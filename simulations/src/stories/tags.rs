@@ -21,7 +21,7 @@ fn try_tag(islands: &mut Islands, at: &str, scope: ScopeId, tag: &str, content: 
     islands.act(at, |ledger, now| ledger.tag(scope, &repository(), &tag, digest, "ci", now))
 }
 
-/// A tag record that names this epoch and mode, whatever the project says, following nothing.
+/// Forges a tag record without predecessors, with this epoch and mode regardless of the project's.
 fn forge_tag(
     islands: &mut Islands,
     by: &'static str,
@@ -65,7 +65,7 @@ fn under_converge_a_tag_overwritten_against_a_concurrent_push_is_a_conflict_and_
         let pinned = ledger.view().pinned(ledger.set(), &scope, &repository());
         assert!(["paris", "oslo"].iter().all(|content| pinned.contains_key(&image(content))), "both are kept");
     });
-    // Someone decides for the earlier.
+    // A user resolves the conflict in favour of the earlier version.
     let chosen = matter[2];
     matter.push(islands.act("root", |ledger, now| ledger.resolve(&chosen, "admin", now)).unwrap());
     islands.story().in_every_order(&matter, |ledger| {
@@ -101,7 +101,7 @@ fn a_home_moved_during_a_partition_leaves_the_new_homes_tag_live_and_the_old_hom
     let moved = islands.mode("root", scope, home("oslo"));
     islands.sync("root", "oslo");
     let new = islands.tag("oslo", scope, "v1", "oslo");
-    // paris has not heard, and writes later.
+    // paris has not received the change, and writes later.
     let (old, other) = (islands.tag("paris", scope, "v1", "paris"), islands.tag("paris", scope, "v2", "paris"));
     islands.sync_all();
     islands.all_agree();
@@ -199,7 +199,7 @@ fn a_manifest_deleted_against_a_push_of_an_index_naming_it_stays_alive() {
         let child_is = alive.get(&image("child")).copied().expect("reached from the index");
         assert_eq!((child_is.own, child_is.described), (false, Some(child)), "the covered push describes it");
     });
-    // With the index it goes.
+    // It is deleted with the index.
     let both = delete_manifest(&mut islands, "root", scope, "index");
     islands.sync_all();
     islands.story().in_every_order(&[gone[0], gone[1], index, multi, both[0], both[1]], |ledger| {
@@ -244,12 +244,12 @@ fn a_value_trimmed_at_one_site_changes_no_view_and_is_fetched_when_it_is_live_ag
     islands.crash("oslo");
     islands.all_agree();
     assert_eq!(islands.at("oslo").read(&first), None, "also after a restart");
-    // Who has it from oslo alone sees the same.
+    // A site that syncs only from oslo gets the same view.
     let seen = islands.at("paris").view().kept().clone();
     islands.story_of(&["oslo"]).in_every_order(&[first, covering], |ledger| {
         assert!(*ledger.view().kept() == seen && ledger.read(&first).is_none());
     });
-    // What covers it turns out to be a captured node's.
+    // The covering record turns out to be from a compromised node.
     let (list, lists) = islands.endorse("north", "ci", scope, &[]);
     let verdict = islands.compromised("north", "ci", [(scope, lists)], &[]);
     islands.heal(&["north", "oslo"]);

@@ -1,7 +1,7 @@
-//! Nodes that ask each other and insist on an answer.
+//! A workload in which nodes send each other requests and retry until they get a response.
 //!
-//! The smallest machine that notices every fault of a network: a question is sent again until its answer arrives, so
-//! loss only delays, doubles are harmless, and a link that never heals shows. Its state lives as long as the world.
+//! It is the smallest machine that notices every network fault: loss only delays, duplicates are harmless, and a link
+//! that never heals is detected. Its state lives as long as the world.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::rng::Rng;
 const QUESTION: u8 = b'?';
 const ANSWER: u8 = b'!';
 
-/// One node's questions and answers.
+/// One node's requests and responses.
 #[derive(Debug)]
 pub struct Asker {
     me: NodeId,
@@ -27,7 +27,8 @@ pub struct Asker {
 }
 
 impl Asker {
-    /// Asks one of `peers` anew in every interval, and each open question again after `retry`.
+    /// Creates a node that sends a request to one of `peers` in every interval, and resends unanswered ones after
+    /// `retry`.
     #[must_use]
     pub const fn new(me: NodeId, peers: Vec<NodeId>, every: Duration, retry: Duration, rng: Rng) -> Self {
         Self { me, peers, every, retry, rng, last: 0, open: BTreeMap::new() }

@@ -1,9 +1,9 @@
 //! A small object store: write to a temporary file, sync, rename to the hash of the bytes, sync the directory, only
 //! then acknowledge.
 //!
-//! One step is one call to the disk, so that a power cut can come between any two. Each safeguard can be left out: the
-//! scenarios prove that the invariants notice. A crash loses the object at hand and what the disk had not promised;
-//! what is acknowledged is on the disk, by the protocol.
+//! One step is one call to the disk, so that a power cut can come between any two. Each safeguard can be disabled, and
+//! the scenarios prove that the invariants notice. A crash loses the current object and unsynced data. The protocol
+//! keeps acknowledged objects on the disk.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +19,7 @@ use crate::rng::Rng;
 const INCOMING: &str = "/store/incoming";
 const OBJECTS: &str = "/store/objects";
 
-/// Which safeguards the store has.
+/// The store's enabled safeguards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Safeguards {
@@ -27,8 +27,8 @@ pub struct Safeguards {
     pub sync_file: bool,
     /// The directory is synced before the acknowledgement.
     pub sync_directory: bool,
-    /// After a failed sync nothing is acknowledged before the store has been recovered; without this, the sync is tried
-    /// again.
+    /// After a failed sync nothing is acknowledged until the store has been recovered. Without this, the sync is
+    /// retried.
     pub distrust_failed_sync: bool,
 }
 
@@ -38,12 +38,12 @@ impl Default for Safeguards {
     }
 }
 
-/// What a step came to.
+/// The result of a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// More steps to go.
     UnderWay,
-    /// The object is stored; its name.
+    /// The object is stored under this name.
     Acknowledged(String),
 }
 
@@ -68,10 +68,10 @@ pub struct Store {
 }
 
 impl Store {
-    /// Makes an empty store.
+    /// Creates an empty store.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any error of the disk.
     pub fn create(disk: SimDisk, safeguards: Safeguards, rng: Rng) -> io::Result<Self> {
         for directory in [INCOMING, OBJECTS] {
             disk.create_dir_all(Path::new(directory))?;
@@ -88,7 +88,7 @@ impl Store {
         &self.disk
     }
 
-    /// The name of the object at hand.
+    /// The name of the current object.
     #[must_use]
     pub fn name(&self) -> String {
         name_of(&self.bytes)
@@ -97,7 +97,7 @@ impl Store {
     /// Makes the next call of the protocol.
     ///
     /// # Errors
-    /// What the disk says; the object is not stored, and the store must be recovered.
+    /// Any error of the disk. The object is not stored, and the store must be recovered.
     pub fn step(&mut self) -> io::Result<Progress> {
         let object = Path::new(OBJECTS).join(self.name());
         self.stage = match std::mem::replace(&mut self.stage, Stage::Idle) {
@@ -129,10 +129,10 @@ impl Store {
         Ok(Progress::UnderWay)
     }
 
-    /// Starts again on what a crash left; the objects found, with the hash of the bytes under each name.
+    /// Recovers after a crash. Returns the objects found, with the hash of the bytes under each name.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any error of the disk.
     pub fn recover(&mut self, disk: SimDisk) -> io::Result<BTreeMap<String, String>> {
         self.disk = disk;
         self.stage = Stage::Idle;
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
     use crate::disk::{Fault, Injection, OpKind};
 
-    /// Stores two objects; for each moment, what had been acknowledged, and how many operations it took.
+    /// Stores two objects. Returns the disk, and each acknowledged name with the number of operations before it.
     fn stored(safeguards: Safeguards, faults: &[Injection]) -> (SimDisk, Vec<(usize, String)>) {
         let disk = SimDisk::new();
         let mut store = Store::create(disk.clone(), safeguards, Rng::from_seed(1)).unwrap();
@@ -197,7 +197,7 @@ mod tests {
         (disk, acknowledged)
     }
 
-    /// Which of the two promises some legal crash breaks: (an acknowledged object is gone, a name holds other bytes).
+    /// Returns the guarantees that some legal crash breaks: (an acknowledged object is gone, a name holds other bytes).
     fn broken(safeguards: Safeguards, faults: &[Injection]) -> (bool, bool) {
         let (disk, acknowledged) = stored(safeguards, faults);
         let (mut gone, mut other) = (false, false);

@@ -1,7 +1,7 @@
-//! What the world keeps its nodes busy with.
+//! The workloads of the world's nodes.
 //!
-//! Small real workloads that exercise the disk and the network of the simulation itself: each owns its state, and a
-//! crash of its node takes what its file says.
+//! They are small and real, and exercise the simulated disk and network. Each owns its state, and documents what a
+//! crash of its node loses.
 
 pub mod asking;
 pub mod commits;

@@ -1,24 +1,24 @@
-//! That what befalls a site is what its name says: each mishap alone, on sites that nothing else befalls.
+//! Tests that each injected fault does what its name says, one at a time on otherwise healthy sites.
 
 use super::*;
 
 const NODE: NodeId = NodeId(4);
 const YEAR: i64 = 365 * 86_400_000;
 
-/// Five sites, the last of which is looked at, or as many as these faults need.
+/// Creates five sites, or as many as these faults need. The tests observe the last of the five.
 fn world(seed: u64, nodes: u32, faults: &str) -> World {
     let plan = "authorities = 1\nprojects = 1\nact_ms = 1000\nmeet_ms = 1000\nack_ms = 100\ndown_ms = 2000";
     let head = format!("about = \"\"\nnodes = {nodes}\nrun_ms = 120000\nheal_ms = 60000\n[sites]\n{plan}");
     World::new(Scenario::parse("small", &format!("{head}\n[faults]\n{faults}")).unwrap(), seed).unwrap()
 }
 
-/// What happens in the next seconds.
+/// Runs for some seconds and returns the events.
 fn pass(world: &mut World, seconds: u64) -> Vec<Event> {
     let until = world.clock.monotonic() + Duration::from_secs(seconds);
     watch(world, |world| while world.clock.monotonic() < until && world.step() == Step::More {})
 }
 
-/// What happens meanwhile.
+/// Returns the events during `act`.
 fn watch(world: &mut World, act: impl FnOnce(&mut World)) -> Vec<Event> {
     let from = world.log().entries().len();
     act(world);
@@ -38,7 +38,7 @@ fn written(events: &[Event]) -> usize {
     events.iter().filter(|event| matches!(event, Event::Wrote { node: NODE, .. })).count()
 }
 
-/// The records it found when it was opened, each time.
+/// Returns the number of records that the site found at each start.
 fn opened(events: &[Event]) -> Vec<usize> {
     let found = |event: &Event| {
         if let Event::Opened { node: NODE, found } = event { Some(found.len()) } else { None }
@@ -46,7 +46,7 @@ fn opened(events: &[Event]) -> Vec<usize> {
     events.iter().filter_map(found).collect()
 }
 
-/// The lives in which it spoke.
+/// Returns the incarnations in which the site sent records.
 fn lives(events: &[Event]) -> Vec<u64> {
     let life = |event: &Event| {
         if let Event::Said { node: NODE, life, .. } = event { Some(*life) } else { None }
@@ -103,7 +103,7 @@ fn who_dies_is_heard_of_no_more() {
     assert!(!speaks(&after) && written(&after) == 0 && opened(&after).is_empty());
     assert!(has(&after, |event| matches!(event, Event::Shows { .. })));
     assert!(!has(&after, |event| matches!(event, Event::Shows { node: NODE, .. })));
-    // The authority is looked after.
+    // The authority is exempt.
     assert_eq!(befall(&mut self::world(1, 5, ""), Mishap::Die(NodeId(1))), []);
 }
 

@@ -1,4 +1,4 @@
-//! Whole runs: what must hold holds, and what a scenario breaks is noticed.
+//! Whole runs: the invariants hold, and deliberate violations are noticed.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ fn count(log: &EventLog, wanted: impl Fn(&Event) -> bool) -> usize {
 
 #[test]
 fn one_seed_is_one_run_and_another_seed_another() {
-    // The large ones are of the same machines.
+    // The large scenarios run the same state machines.
     for scenario in Scenario::names().into_iter().filter(|name| !["sites-middle", "sites-large"].contains(name)) {
         let (first, log) = run(scenario, 7);
         let (second, again) = run(scenario, 7);
@@ -130,7 +130,7 @@ fn partitions_and_clogs_only_delay() {
 
 #[test]
 fn a_world_that_never_heals_is_noticed() {
-    // A link that is joined by nobody: the retry can't help, and the question stays open.
+    // The link never heals, so retries can't help and the request stays unanswered.
     let mut scenario = Scenario::load("partitions").unwrap();
     scenario.faults = FaultPlan::default();
     let mut world = World::new(scenario, 1).unwrap();

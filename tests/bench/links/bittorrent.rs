@@ -27,7 +27,7 @@ const FILE: &str = "layer";
 /// The hosts that have announced themselves.
 type Peers = Mutex<Vec<Ipv4Addr>>;
 
-/// See the module.
+/// A torrent with its tracker and the files of its peers.
 pub(super) struct Torrent {
     program: PathBuf,
     dir: TempDir,

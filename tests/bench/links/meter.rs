@@ -1,4 +1,4 @@
-//! [`Meter`]: the counters of some links since a moment, and whether the machine kept up with them meanwhile.
+//! [`Meter`]: the counters of some links over an interval, and whether the machine kept up with them.
 
 use std::time::{Duration, Instant};
 
@@ -20,12 +20,12 @@ pub(super) fn capacity(shape: Shape) -> f64 {
     shape.rate as f64 / 8.0 * PAYLOAD
 }
 
-/// The least time in which a line carries so many bytes of content.
+/// Returns the least time in which a line carries `bytes` of content.
 pub(super) fn one_copy(shape: Shape, bytes: usize) -> Duration {
     Duration::from_secs_f64(bytes as f64 / capacity(shape))
 }
 
-/// See the module. Byte counts are those of the first link, less the headers of full packets.
+/// A traffic meter. Byte counts are those of the first link, less the headers of full packets.
 pub(super) struct Meter<'a> {
     links: Vec<(&'a Link, [Counts; 2])>,
     begin: Instant,

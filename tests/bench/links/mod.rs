@@ -33,7 +33,7 @@ mod uplink;
 
 const MIB: usize = 1 << 20;
 
-/// Bytes on the disk at the row's fullest.
+/// The row's peak disk usage in bytes.
 pub(crate) const DISK: u64 = 4 << 30;
 
 /// The longest wait for a step of a set-up.
@@ -65,7 +65,7 @@ pub(crate) struct Options {
     parts: Vec<&'static str>,
     /// Texts of which a case's name must contain one; all cases if there is none.
     pub(crate) cases: Vec<String>,
-    /// The directory that keeps the nodes' logs.
+    /// The directory for the nodes' logs.
     pub(crate) logs: Option<PathBuf>,
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
     Ok(())
 }
 
-/// The surroundings of a running part.
+/// The context of a running part.
 struct Rig<'a> {
     ground: &'a Ground,
     plan: &'a Plan,
@@ -118,7 +118,7 @@ impl Rig<'_> {
         (texts.is_empty() || texts.iter().any(|text| name.contains(text))).then(|| self.sheet.case(name))
     }
 
-    /// Runs something that may panic. The figures up to then stand.
+    /// Runs `act` and catches a panic, keeping the figures so far.
     fn attempt(&self, name: &str, act: impl FnOnce()) {
         if catch_unwind(AssertUnwindSafe(act)).is_err() {
             self.sheet.case(name).failed("set-up", "see the error output");

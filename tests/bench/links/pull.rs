@@ -13,7 +13,7 @@ use crate::data::MANIFEST;
 use crate::http::Connection;
 use crate::load::now;
 
-/// Between two looks at a pull.
+/// The polling interval for a pull.
 pub(super) const LOOK: Duration = Duration::from_millis(25);
 
 /// The longest wait for the first byte of a layer.
@@ -22,7 +22,7 @@ const FIRST_BYTE: Duration = Duration::from_secs(60);
 /// The longest manifest or error message that is read.
 const LONGEST: u64 = 64 * 1024;
 
-/// See the module.
+/// A background pull of one image.
 pub(super) struct Pull {
     begin: Instant,
     size: u64,

@@ -1,5 +1,5 @@
-//! A shop's thin link carries other traffic too. Replication should leave its round trip short, and a pull for which a
-//! client waits should hold its own beside a download.
+//! Transfers on a thin link that carries other traffic too. Replication should keep the round trip short, and a
+//! client's pull should get its share beside a download.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
@@ -20,7 +20,7 @@ use crate::report::Bar;
 /// The time that flows get to reach their steady state.
 const WARM_UP: Duration = Duration::from_secs(5);
 
-/// Between two probes of the round trip.
+/// The interval between probes of the round trip.
 const PROBE: Duration = Duration::from_millis(50);
 
 /// The round trip with which a lost probe counts.

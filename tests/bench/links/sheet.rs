@@ -62,12 +62,12 @@ impl Case<'_> {
         self.row(figure, "–", &short(value), "–");
     }
 
-    /// Something that has to succeed, and did.
+    /// Reports that a required step succeeded.
     pub(super) fn succeeded(&self, figure: &str) {
         self.row(figure, "succeeds", "succeeded", verdict(true));
     }
 
-    /// Something that has to succeed, and did not.
+    /// Reports that a required step failed.
     pub(super) fn failed(&self, figure: &str, reason: &str) {
         self.row(figure, "succeeds", reason, verdict(false));
     }

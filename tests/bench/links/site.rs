@@ -21,7 +21,7 @@ use crate::data::{Image, Source};
 /// The mesh port of a site that has a host to itself.
 const PORT: u16 = 7420;
 
-/// An image, and where it is pulled from.
+/// An image with its repository and tag.
 #[derive(Clone)]
 pub(super) struct Tagged {
     pub(super) repository: String,
@@ -41,7 +41,7 @@ impl Tagged {
 /// The settings of the sites of one mesh.
 pub(super) struct Sites<'a> {
     rig: &'a Rig<'a>,
-    /// The beginning of the names of the kept logs.
+    /// The prefix of the log file names.
     mesh: String,
     program: &'a Path,
 }
@@ -68,7 +68,7 @@ impl<'a> Sites<'a> {
         self.start(name, host.space(), (host.own_address(), PORT).into(), Some(hub.invite(name, options)))
     }
 
-    /// One shop on each host, named `shop-1` and so on. Returns when each has heard of all others.
+    /// Starts one shop on each host, named `shop-1` and so on. Returns when each sees all others.
     pub(super) fn shops(&self, hub: &Site, hosts: &[Host], options: &[&str]) -> Vec<Site> {
         let start = |(host, number): (&Host, usize)| self.shop(hub, &format!("shop-{number}"), host, options);
         let shops: Vec<Site> = hosts.iter().zip(1..).map(start).collect();
@@ -94,7 +94,7 @@ impl<'a> Sites<'a> {
     }
 }
 
-/// See the module.
+/// A node with its data directory.
 pub(super) struct Site {
     pub(super) node: TestNode,
     pub(super) space: Space,
@@ -121,7 +121,7 @@ impl Site {
         answer["token"].as_str().expect("an invitation has a token").to_owned()
     }
 
-    /// Waits until it has heard lately of so many sites, itself among them.
+    /// Waits until it sees `count` sites as fresh, including itself.
     pub(super) fn await_sites(&self, count: usize) {
         wait::until("a site to see the others", SET_UP, || crate::mesh::sees(&self.node, count).then_some(()));
     }
@@ -143,7 +143,7 @@ impl Site {
         });
     }
 
-    /// Creates an eager policy that brings the matching repositories of `library` to all shops.
+    /// Creates an eager policy that replicates the matching repositories of `library` to all shops.
     pub(super) fn replicate(&self, repositories: &str) {
         self.command(&["project", "policy", "library", "create", "all", "--to", "shop*", "--repository", repositories]);
     }

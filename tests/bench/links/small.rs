@@ -1,4 +1,4 @@
-//! A policy brings many images of three small layers to one site. Round trips should not leave the link idle.
+//! Replication of many images of three small layers to one site. Round trips should not leave the link idle.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::report::Bar;
 
 const LAYERS: [usize; 3] = [80 * 1024; 3];
 
-/// Between two readings of the shop's metrics.
+/// The polling interval for the shop's metrics.
 const LOOK: Duration = Duration::from_millis(100);
 
 pub(super) fn run(rig: &Rig<'_>) {

@@ -1,4 +1,4 @@
-//! Something happens when half of a layer has come. The pull should survive, go on soon, and fetch little twice.
+//! Faults halfway through a layer. The pull should survive, resume soon, and fetch little twice.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -67,7 +67,7 @@ fn measure(rig: &Rig<'_>, case: &Case<'_>, event: Event, start: Start) {
     }
     let (back, mut most) = (now(), pull.received());
     if event == Event::ReceiverKilled {
-        // The client's connection went with the node.
+        // The client's connection died with the node.
         pull = Pull::start(&shop, &tagged);
     }
 

@@ -1,4 +1,4 @@
-//! What pushes cost on the disk of a site that pulls nothing, and what that site writes while nothing happens.
+//! The disk cost of pushes at a site that pulls nothing, and that site's writes while idle.
 //!
 //! The hub and that site are real nodes. The other sites are members in this process.
 

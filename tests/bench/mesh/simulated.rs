@@ -1,5 +1,5 @@
-//! Sites of which only the node is simulated: each is a real member of the mesh, with its own key, grants and endpoint,
-//! and speaks its protocol. Its records are in memory; the images are too, and all sites of this process share them.
+//! Sites with a simulated node. Each is a real member of the mesh, with its own key, grants and endpoint, and speaks
+//! its protocol. Records and images are in memory, and all sites of this process share the images.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -68,7 +68,7 @@ impl BlobRights for Images {
     }
 }
 
-/// What a site knows.
+/// The state of a site.
 #[derive(Debug)]
 struct Known {
     trust: Arc<MeshTrust>,
@@ -80,7 +80,7 @@ struct Known {
     memory: SavedPeers,
 }
 
-/// The records of a site, and who comes in by them.
+/// The records of a site, which also decide the peers that it admits.
 #[derive(Debug)]
 struct Records {
     me: NodeKey,
@@ -111,7 +111,7 @@ impl Records {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Keeps records; those on trust first, since the others are judged by them.
+    /// Stores records, those on trust first, since the others are validated against them.
     fn keep(&self, heard: Vec<StoredRecord>) -> IntakeOutcome {
         let (mut known, mut outcome) = (self.known(), IntakeOutcome::default());
         let of_trust = ScopeId::trust(&MeshId::of(&self.root));
@@ -121,7 +121,7 @@ impl Records {
         if !words.is_empty() {
             known.words.extend(words.iter().cloned());
             known.trust = Arc::new(MeshTrust::evaluate(self.root, &known.words));
-            // Grants of this mesh are over everything, so no project has to be known by its name.
+            // Grants of this mesh cover everything, so no project has to be known by its name.
             known.roster = Arc::new(SiteRoster::new(self.me, Arc::clone(&known.trust), &[], self.clock.now()));
         }
         for held in words.into_iter().chain(others) {
@@ -141,7 +141,7 @@ impl Records {
         outcome
     }
 
-    /// What tags name, with the scope of each.
+    /// Returns the tagged digests, with the scope of each.
     fn images(&self) -> BTreeSet<(ScopeId, Digest)> {
         let image = |held: &StoredRecord| match Value::read(held.record.body()?.kind, held.value.as_deref()?) {
             Ok(Value::Tagged(tagged)) => Some((held.record.scope(), tagged.digest?)),
@@ -198,7 +198,7 @@ impl Door for Records {
     }
 
     fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HelloVerdict> {
-        // It may have been taken in a moment ago.
+        // It may have been admitted a moment ago.
         self.keep(chain);
         let verdict = match self.known().trust.handshake(&peer, self.clock.now(), false) {
             Handshake::Full(grant) => HelloVerdict::Full(grant),
@@ -209,7 +209,7 @@ impl Door for Records {
     }
 }
 
-/// What a site does besides: it says where it is and which images it has, and serves nothing else.
+/// The node side of a site. It announces its address and images, and serves nothing else.
 #[derive(Debug)]
 struct Node {
     address: String,
@@ -242,7 +242,7 @@ impl Services for Node {
     }
 }
 
-/// A site that takes part.
+/// A member of the mesh.
 #[derive(Debug)]
 pub(super) struct Site {
     records: Arc<Records>,
@@ -251,8 +251,8 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Takes up an invitation, as a new machine does, and takes part. Each number stands for a machine of its own, with
-    /// an address of its own on the loopback.
+    /// Joins the mesh with an invitation, as a new machine does. Each number is a separate machine with its own
+    /// loopback address.
     pub(super) async fn join(number: u8, invitation: &str, images: &Arc<Images>) -> Self {
         let token: InvitationToken = invitation.parse().expect("an invitation");
         let mut seed = [0; 32];
@@ -295,7 +295,7 @@ impl Site {
         self.member.picture().await.map(|picture| picture.fingerprint)
     }
 
-    /// Says that it has two of three images, others than the next site.
+    /// Announces two out of three images, a different subset than the next site.
     pub(super) async fn tell_images(&self, number: usize) {
         for (scope, image) in self.records.images() {
             if !(number + usize::from(image.hash()[0])).is_multiple_of(3) {
@@ -304,7 +304,6 @@ impl Site {
         }
     }
 
-    /// Leaves.
     pub(super) async fn leave(&self) {
         self.member.stop().await;
         self.endpoint.shut().await;

@@ -1,5 +1,5 @@
-//! What it costs to pull through a cache, beside pulling from the registry itself: over links whose rate the kernel holds
-//! back, and without one. The upstream is docker-registry; the same program as a cache is the rival.
+//! The cost of pulling through a cache, compared with a direct pull, with and without a kernel rate limit. The upstream
+//! is docker-registry, and the same program as a cache is the rival.
 #![expect(clippy::expect_used, reason = "the kit fails by panics, and so does what is told with it")]
 
 pub(crate) mod world;
@@ -22,15 +22,15 @@ use crate::process;
 use crate::report::{Bar, Report};
 use crate::server::Ground;
 
-/// What a site with a good line has.
+/// The rate of a fast link.
 const FAST: u32 = 500_000;
-/// What one with a bad line has.
+/// The rate of a slow link.
 const SLOW: u32 = 20_000;
 /// Layers of an image that is pulled cold.
 const LAYERS: usize = 4;
 /// Clients that pull at once over the slow link.
 const CLIENTS: usize = 16;
-/// Manifests larger than this are none of ours.
+/// The size limit for a manifest.
 const MANIFEST: u64 = 1 << 20;
 
 /// Measures the row if the plan wants it.
@@ -43,7 +43,7 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
         report.note("proxy: not available: no network namespaces can be made here".into());
         return Ok(());
     }
-    // The kit fails by panics; what is measured until then stands.
+    // The test kit fails by panicking. Keep the figures so far.
     for part in [cold, slow_line, warm, crowd] {
         if catch_unwind(AssertUnwindSafe(|| part(ground, plan, report))).is_err() {
             report.note("proxy: not available in part: see the error output".into());
@@ -52,23 +52,23 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
     Ok(())
 }
 
-/// One from whom an image is pulled.
+/// A registry to pull from.
 struct Way {
     name: &'static str,
     addr: SocketAddr,
-    /// Before the repository's name.
+    /// The prefix of the repository's name.
     prefix: &'static str,
 }
 
-/// What a pull took, in seconds.
+/// The timings of a pull, in seconds.
 #[derive(Clone, Copy)]
 struct Took {
     all: f64,
-    /// From the request of a layer to its first byte, the middle of the layers.
+    /// The median time from the request for a layer to its first byte.
     first_byte: f64,
 }
 
-/// Pulls an image as a client does that has nothing, one part after the other.
+/// Pulls an image part by part, like a client with an empty cache.
 fn pull(space: &Space, from: &Way, tag: &str, image: &Image) -> io::Result<Took> {
     space.inside(|| {
         let begin = now();
@@ -94,14 +94,14 @@ fn pull(space: &Space, from: &Way, tag: &str, image: &Image) -> io::Result<Took>
     })
 }
 
-/// An image nobody has seen, at the upstream.
+/// Pushes a new image to the upstream.
 fn fresh(upstream: &Upstream, source: &mut Source, layers: usize, tag: &str) -> Image {
     let image = Image::over(source.blobs(layers));
     upstream.push(&image, tag).expect("the upstream takes an image");
     image
 }
 
-/// An image that nobody has yet: straight from the upstream, through Portolan, through docker-registry as a cache.
+/// Measures a cold pull: straight from the upstream, through Portolan, and through docker-registry as a cache.
 fn cold(ground: &Ground, plan: &Plan, report: &mut Report) {
     for (rate, link) in [(Some(FAST), "500 Mbit/s"), (None, "no limit")] {
         let cable = Cable::new(rate);
@@ -139,7 +139,7 @@ fn cold(ground: &Ground, plan: &Plan, report: &mut Report) {
     }
 }
 
-/// A thin uplink must be full while anybody waits for it.
+/// Measures whether a thin uplink stays saturated while clients wait.
 fn slow_line(ground: &Ground, plan: &Plan, report: &mut Report) {
     let cable = Cable::new(Some(SLOW));
     let upstream = Upstream::start(ground, cable.far(), Cable::FAR);
@@ -170,7 +170,7 @@ fn slow_line(ground: &Ground, plan: &Plan, report: &mut Report) {
     }
 }
 
-/// A tag that is here and young enough costs what a tag of one's own costs.
+/// Measures whether a fresh cached tag costs as much as a local tag.
 fn warm(ground: &Ground, plan: &Plan, report: &mut Report) {
     let cable = Cable::new(None);
     let upstream = Upstream::start(ground, cable.far(), Cable::FAR);
@@ -198,7 +198,7 @@ fn warm(ground: &Ground, plan: &Plan, report: &mut Report) {
     }
 }
 
-/// How often a target was answered until `end`.
+/// Counts the successful requests for `target` until `end`.
 fn asked(space: &Space, addr: SocketAddr, target: &str, end: std::time::Instant) -> io::Result<usize> {
     let mut connection = space.inside(|| Connection::open(addr))?;
     let mut count = 0;
@@ -213,7 +213,7 @@ fn asked(space: &Space, addr: SocketAddr, target: &str, end: std::time::Instant)
     Ok(count)
 }
 
-/// Many that pull at once what nobody has yet.
+/// Measures many concurrent cold pulls.
 fn crowd(ground: &Ground, plan: &Plan, report: &mut Report) {
     // One image of two layers: 1 GiB.
     let (peak, times) = at_once(ground, plan, 32, 1, 2);
@@ -226,7 +226,8 @@ fn crowd(ground: &Ground, plan: &Plan, report: &mut Report) {
     report.bar(&what, "anonymous memory, peak", Bar::AtMost(128.0), " MiB", peak);
 }
 
-/// So many clients that share so many images: most MiB the node took, and how often each byte came from the upstream.
+/// Runs `clients` clients that share `shared` images. Returns the node's peak memory in MiB, and how often each byte
+/// came from the upstream.
 fn at_once(
     ground: &Ground,
     plan: &Plan,

@@ -1,5 +1,5 @@
-//! Who takes part: docker-registry as the upstream at the far end of a cable, and the caches at its near end. Each owns its
-//! process and what it writes.
+//! The servers of the proxy row: docker-registry as the upstream at the far end of a cable, and the caches at its near
+//! end. Each owns its process and its data.
 
 use std::fs;
 use std::io;
@@ -18,18 +18,18 @@ use crate::data::{Image, MANIFEST};
 use crate::http::Connection;
 use crate::server::Ground;
 
-/// Where every image is.
+/// The repository of all images.
 pub(crate) const REPOSITORY: &str = "bench/x";
-/// The project that Portolan has by itself.
+/// Portolan's local project.
 pub(super) const OWN: &str = "own";
-/// What clients say they can read.
+/// The `Accept` header of clients.
 pub(super) const ACCEPT: [(&str, &str); 1] = [("Accept", MANIFEST)];
 
 const PROGRAM: &str = "/usr/bin/docker-registry";
 const PORT: u16 = 5000;
 const READY: Duration = Duration::from_secs(60);
 
-/// A directory of the run that goes with its owner.
+/// A directory of the run that is removed on drop.
 struct Home(PathBuf);
 
 impl Home {
@@ -42,7 +42,7 @@ impl Home {
 
 impl Drop for Home {
     fn drop(&mut self) {
-        // What is left is removed with the directory of the run.
+        // Leftovers are removed with the directory of the run.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
@@ -62,13 +62,13 @@ impl Upstream {
         Self { addr, space: space.clone(), _daemon: daemon, _home: home }
     }
 
-    /// Pushes an image where nothing holds it back.
+    /// Pushes an image, bypassing the rate limit.
     pub(crate) fn push(&self, image: &Image, tag: &str) -> io::Result<()> {
         self.space.inside(|| push_image(self.addr, &[], REPOSITORY, tag, image))
     }
 }
 
-/// One that stands before the upstream.
+/// A cache in front of the upstream.
 pub(super) struct Cache {
     pub(super) addr: SocketAddr,
     pub(super) pid: u32,
@@ -113,7 +113,7 @@ impl Cache {
         Self { addr, pid: daemon.id(), runs: Runs::Registry { _daemon: daemon }, _home: home }
     }
 
-    /// Gives Portolan an image of its own, in [`OWN`].
+    /// Pushes a local image to Portolan, in [`OWN`].
     pub(super) fn push_own(&self, image: &Image, tag: &str) {
         let Runs::Portolan(node) = &self.runs else { return };
         let (admin, repository) = (node.admin(), format!("{OWN}/{REPOSITORY}"));

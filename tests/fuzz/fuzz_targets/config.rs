@@ -1,3 +1,3 @@
-//! libFuzzer's door to `fuzz::config`.
+//! The libFuzzer entry point for `fuzz::config`.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::config(data));

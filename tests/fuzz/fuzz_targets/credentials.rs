@@ -1,3 +1,3 @@
-//! libFuzzer's door to `fuzz::credentials`.
+//! The libFuzzer entry point for `fuzz::credentials`.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::credentials(data));

@@ -1,3 +1,3 @@
-//! libFuzzer's door to `fuzz::digest`.
+//! The libFuzzer entry point for `fuzz::digest`.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::digest(data));

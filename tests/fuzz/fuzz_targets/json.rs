@@ -1,3 +1,3 @@
-//! libFuzzer's door to `fuzz::json`.
+//! The libFuzzer entry point for `fuzz::json`.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::json(data));

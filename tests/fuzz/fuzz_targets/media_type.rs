@@ -1,3 +1,3 @@
-//! libFuzzer's door to `fuzz::media_type`.
+//! The libFuzzer entry point for `fuzz::media_type`.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::media_type(data));

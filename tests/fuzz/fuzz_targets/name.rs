@@ -1,3 +1,3 @@
-//! libFuzzer's door to `fuzz::name`.
+//! The libFuzzer entry point for `fuzz::name`.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::name(data));

@@ -1,3 +1,3 @@
-//! libFuzzer's door to `fuzz::neighbour`.
+//! The libFuzzer entry point for `fuzz::neighbour`.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::neighbour(data));

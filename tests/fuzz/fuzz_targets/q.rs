@@ -1,3 +1,3 @@
-//! libFuzzer's door to `fuzz::q`.
+//! The libFuzzer entry point for `fuzz::q`.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::q(data));

@@ -1,3 +1,3 @@
-//! libFuzzer's door to `fuzz::query`.
+//! The libFuzzer entry point for `fuzz::query`.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::query(data));

@@ -1,3 +1,3 @@
-//! libFuzzer's door to `fuzz::record`.
+//! The libFuzzer entry point for `fuzz::record`.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::record(data));

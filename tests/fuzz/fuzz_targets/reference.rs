@@ -1,3 +1,3 @@
-//! libFuzzer's door to `fuzz::reference`.
+//! The libFuzzer entry point for `fuzz::reference`.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::reference(data));

@@ -1,3 +1,3 @@
-//! libFuzzer's door to `fuzz::route`.
+//! The libFuzzer entry point for `fuzz::route`.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::route(data));

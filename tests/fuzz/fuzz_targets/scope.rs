@@ -1,3 +1,3 @@
-//! libFuzzer's door to `fuzz::scope`.
+//! The libFuzzer entry point for `fuzz::scope`.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::scope(data));

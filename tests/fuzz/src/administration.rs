@@ -1,4 +1,4 @@
-//! What strangers write to the administration interface: its paths, and the `q` that asks for a part of a list.
+//! Fuzz targets for the administration API: its paths, and the list filter `q`.
 
 use std::fmt::Write as _;
 
@@ -9,7 +9,7 @@ use super::text;
 /// Longest path and longest `q` that are read at all.
 const MOST: usize = 4096;
 
-/// Each byte that may be written otherwise is: a second spelling of the same.
+/// Percent-encodes every byte that is not unreserved, as a second spelling of the same text.
 fn encoded(text: &str) -> String {
     text.bytes().fold(String::new(), |mut out, byte| {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
@@ -21,8 +21,8 @@ fn encoded(text: &str) -> String {
     })
 }
 
-/// Paths below `/api/v2.0`: what a segment holds can name no other place, and written again it is read as the same, also
-/// when a repository's name is encoded twice.
+/// Paths below `/api/v2.0`: a segment can't address another resource, and a path survives a round trip, also when a
+/// repository's name is encoded twice.
 pub fn api_route(data: &[u8]) {
     let Some(text) = text(data) else { return };
     for method in ["GET", "POST", "PUT", "DELETE"] {
@@ -54,7 +54,7 @@ pub fn api_route(data: &[u8]) {
     }
 }
 
-/// `q`: bounded, each key once, and written again it asks for the same.
+/// `q`: it is bounded, has each key once, and survives a round trip.
 pub fn q(data: &[u8]) {
     let Some(text) = text(data) else { return };
     let Some(terms) = terms_of(text) else { return };

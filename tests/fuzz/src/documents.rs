@@ -1,4 +1,4 @@
-//! Documents: JSON at the border, and the manifests read from it.
+//! Fuzz targets for untrusted JSON and manifests.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 /// Small, so that inputs of some hundred bytes stand on both sides of every bound.
 const LIMITS: JsonLimits = JsonLimits { depth: 6, values: 60 };
 
-/// JSON is let in exactly when it is well formed, within bounds, and no object names a key twice.
+/// JSON is accepted exactly when it is well formed, within bounds, and no object names a key twice.
 pub fn json(data: &[u8]) {
     let verdict = check(data, LIMITS);
     let Ok(_) = serde_json::from_slice::<Value>(data) else {
@@ -22,7 +22,7 @@ pub fn json(data: &[u8]) {
     assert_eq!(verdict.is_ok(), good, "{verdict:?}, and {seen:?}");
 }
 
-/// What a second reader sees in well-formed JSON.
+/// The findings of an independent reader in well-formed JSON.
 #[derive(Debug, Default)]
 struct Seen {
     twice: bool,
@@ -31,7 +31,7 @@ struct Seen {
 }
 
 impl Seen {
-    /// Reads characters, not structure: what follows a string says whether it is a key.
+    /// Scans characters without parsing. The character after a string decides whether it is a key.
     fn of(data: &[u8]) -> Self {
         let mut seen = Self::default();
         let mut open: Vec<BTreeSet<String>> = Vec::new();
@@ -71,7 +71,7 @@ impl Seen {
     }
 }
 
-/// Types a client may claim: the stored ones, the refused ones, and those that leave it to the body.
+/// Types that a client may claim: the stored ones, the rejected ones, and those that defer to the body.
 const CLAIMS: [&str; 10] = [
     "",
     media_type::OCI_MANIFEST,
@@ -85,7 +85,7 @@ const CLAIMS: [&str; 10] = [
     "application/vnd.cncf.helm.config.v1+json",
 ];
 
-/// A body is a manifest of at most one kind, whatever its sender claims, and says to every reader what it says to us
+/// A body is a manifest of at most one kind, whatever its sender claims, and every reader interprets it as we do
 /// (CVE-2021-41190).
 pub fn manifest(data: &[u8]) {
     let mut kinds = BTreeSet::new();
@@ -111,7 +111,7 @@ pub fn manifest(data: &[u8]) {
         assert!(manifest.children().iter().all(|child| is_manifest(child.media_type.as_str())));
         assert!(manifest.children().len() + manifest.blobs().count() <= MAX_DESCRIPTORS + 1);
         assert!(manifest.required_blobs().count() <= manifest.blobs().count());
-        // A list that is null is an empty one; what an image always has tells the two apart.
+        // A null list counts as empty, so `config`, which every image has, tells the two kinds apart.
         assert_eq!(manifest.kind().is_index(), !has("config"));
         assert!(!manifest.kind().is_index() || (body.contains_key("manifests") && !has("layers")));
         assert!(manifest.kind().is_index() || manifest.children().is_empty());
@@ -132,14 +132,14 @@ fn reads_as_another(key: &str) -> bool {
         .any(|name| key != *name && upper(key) == upper(name))
 }
 
-/// Whether an index means a manifest by it; BuildKit's names layers, too.
+/// Whether this media type in an index denotes a manifest. BuildKit's indexes list layers too.
 fn is_manifest(kind: &str) -> bool {
     [media_type::OCI_MANIFEST, media_type::OCI_INDEX, media_type::DOCKER_MANIFEST, media_type::DOCKER_LIST]
         .contains(&kind)
 }
 
-/// Every descriptor we read is the one a reader of plain JSON sees, in the same order; of an index those first that are no
-/// manifests.
+/// Asserts that our descriptors match those of a plain JSON reader, in order. In an index, those that are not manifests
+/// come first.
 fn same_pointers(body: &serde_json::Map<String, Value>, manifest: &Manifest) {
     let many = |member: &str| body.get(member).and_then(Value::as_array).into_iter().flatten();
     let one = |member: &str| body.get(member).filter(|value| !value.is_null()).into_iter();

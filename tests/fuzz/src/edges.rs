@@ -1,4 +1,4 @@
-//! Where strangers' text comes in: paths, queries and credentials of requests, and the configuration file.
+//! Fuzz targets for untrusted text: paths, queries and credentials of requests, and the configuration file.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -12,8 +12,8 @@ use protocol::RepositoryName;
 
 use super::text;
 
-/// Paths below `/v2/`: each route has one spelling (two for a name in `library`), so nobody in front of the node and
-/// nobody inside it can read a path in another way.
+/// Paths below `/v2/`: each route has one spelling (two for a name in `library`), so neither a proxy nor the node can
+/// read a path in another way.
 pub fn route(data: &[u8]) {
     let Some(path) = text(data) else { return };
     let Ok(route) = Route::parse(path) else { return };
@@ -38,7 +38,7 @@ pub fn route(data: &[u8]) {
     assert!(!route.methods().is_empty() && !route.label().is_empty());
 }
 
-/// Queries: bounded, decoded once, and what is written into a query is read from it as one value.
+/// Queries: they are bounded and decoded once, and an encoded value is read back as one value.
 pub fn query(data: &[u8]) {
     let Some(text) = text(data) else { return };
     let mut written = String::from("last=");
@@ -60,7 +60,7 @@ pub fn query(data: &[u8]) {
     assert!(pairs <= 256);
 }
 
-/// The `Authorization` header: what is taken is what was written, and no secret is ever shown.
+/// The `Authorization` header: the parsed credentials match the input, and no secret is ever printed.
 pub fn credentials(data: &[u8]) {
     let parsed = credentials::parse(data);
     match &parsed {
@@ -92,8 +92,8 @@ pub fn credentials(data: &[u8]) {
     }
 }
 
-/// The configuration file: refused with words and places, or taken as values that keep every rule, know where they came
-/// from, and are the same when they are written and read again.
+/// The configuration file: it is either rejected with messages and locations, or yields values that keep every rule,
+/// record their origin and survive a round trip.
 pub fn config(data: &[u8]) {
     let Some(text) = text(data) else { return };
     match parse_text(text) {

@@ -1,9 +1,8 @@
-//! What hostile bytes must never bring the parsers to. One function a parser: it takes any bytes, and panics when the
-//! parser breaks a promise. libFuzzer calls them through `fuzz_targets/`, and `replay.rs` calls them with every file of
-//! `corpus/` on machines that have no libFuzzer.
+//! Fuzz targets for the parsers. Each takes any bytes, and panics if its parser breaks a guarantee. libFuzzer calls
+//! them through `fuzz_targets/`, and `replay.rs` calls them with every file of `corpus/` on machines without libFuzzer.
 //!
-//! "No panic" alone proves little, so each target holds the parser against a second opinion: a grammar written down in
-//! another way than the parser's, what comes back when the result is written and read again, or both.
+//! "No panic" alone proves little, so each target also checks its parser against an independently written grammar, a
+//! round trip, or both.
 
 #![allow(clippy::panic, reason = "a target's one way to say that a promise is broken is to panic with the evidence")]
 
@@ -25,7 +24,7 @@ pub use peers::reconcile;
 pub use records::{record, value};
 pub use words::{digest, media_type, name, range, reference, scope, upload_id};
 
-/// A function that judges what a parser made of any bytes.
+/// A function that checks a parser on any bytes.
 pub type Target = fn(&[u8]);
 
 /// Every target by its name, which is also that of its binary and of its folder in `corpus/`.

@@ -1,4 +1,4 @@
-//! What a neighbour says to the machines of the overlay, the broadcast, the presence and the holdings.
+//! A fuzz target for a neighbour's messages to the overlay, broadcast, presence and holdings state machines.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use protocol::roster::{Audience, Roster, SitePlacement};
 
 const SECRET: ScopeId = ScopeId([0xa5; 32]);
 
-/// Sixteen sites; the first four may hold the secret scope, and the neighbour that speaks is none of them.
+/// Sixteen sites. The first four may hold the secret scope, and the sending neighbour is not among them.
 struct Sites(Vec<NodeKey>);
 
 impl Roster for Sites {
@@ -57,7 +57,7 @@ impl NoticeLookup for One {
     }
 }
 
-/// The broadcast asks for what a neighbour names, whatever that looks like; what it says that it holds is looked at.
+/// Checks only what the broadcast announces or pushes, since it requests any id that a neighbour names.
 fn announced(bytes: &[u8]) {
     let secret = ShortRecordId::of(&protocol::record::RecordId([0; 32]));
     match broadcast::BroadcastMessage::decode(bytes) {
@@ -76,8 +76,8 @@ fn announced(bytes: &[u8]) {
     }
 }
 
-/// A conversation, each message after its length in two bytes, with each machine in turn, while time goes by: nothing
-/// panics, what is asked for stays bounded, and the secret scope is not spoken of.
+/// Feeds messages, each with a two-byte length prefix, to each state machine in turn while time advances. Nothing may
+/// panic, requests stay bounded, and the secret scope is never mentioned.
 pub fn neighbour(data: &[u8]) {
     let secret = |number: u8| NodeSecret::from_seed([number; 32]);
     let sites = Sites((0..16).map(|number| secret(number).key()).collect());

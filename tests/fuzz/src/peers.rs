@@ -1,4 +1,4 @@
-//! What another site says.
+//! A fuzz target for the messages of another site.
 
 use protocol::reconcile::{
     Item, Items, ReconcileEffect, ReconcileMessage, ReconcileSizes, Root, Scopes, Session, What,
@@ -6,9 +6,9 @@ use protocol::reconcile::{
 use protocol::reconcile::{MAX_LIST, MAX_MESSAGE, MAX_REPEATS, MAX_WAITING};
 use protocol::record::{HybridTime, RecordId, ScopeId};
 
-/// Messages of reconciliation. All of it as one message: what is taken has one encoding and keeps the limits. And as a
-/// conversation, each message after its length in two bytes, with a side that answers and one that began: every message
-/// they send is one, and no record goes out twice in a run.
+/// Reconciliation messages. As a single message, accepted input has one encoding and keeps the limits. As messages with
+/// two-byte length prefixes, fed to a responder and an initiator, every message that they send is valid, and no record
+/// is sent twice in a run.
 pub fn reconcile(data: &[u8]) {
     if let Ok(message) = ReconcileMessage::decode(data) {
         assert_eq!(message.encode(), data, "a message has one encoding");
@@ -35,7 +35,7 @@ pub fn reconcile(data: &[u8]) {
     }
 }
 
-/// Does what a session wants done.
+/// Carries out a session's effects.
 fn follow(mut effects: Vec<ReconcileEffect>, session: &mut Session, held: &Held, records: &mut usize) {
     while let Some(effect) = effects.pop() {
         match effect {

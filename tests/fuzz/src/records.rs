@@ -1,4 +1,4 @@
-//! What sites send each other: records and their values.
+//! Fuzz targets for records and their values.
 
 use protocol::record::value::Value;
 use protocol::record::{
@@ -6,7 +6,7 @@ use protocol::record::{
     UnverifiedRecord,
 };
 
-/// A record: read back as it came, within its limits, and never taken for signed when it is not.
+/// A record survives a round trip, keeps its limits, and is never accepted without a valid signature.
 pub fn record(data: &[u8]) {
     let Ok(parcel) = UnverifiedRecord::parse(data.to_vec()) else {
         assert!(Record::stored(data.to_vec()).is_none(), "what a peer may not send is not read from the disk either");
@@ -27,7 +27,7 @@ pub fn record(data: &[u8]) {
         if let Some((repository, digest)) = body.key.as_manifest() {
             assert_eq!(RecordKey::manifest(&repository, &digest), body.key);
         }
-        // Signed by us, the same words make a record that opens: parsing and writing agree about the limits.
+        // Signed by us, the same fields make a valid record: parsing and writing agree about the limits.
         let secret = protocol::identity::NodeSecret::from_seed([1; 32]);
         let draft = RecordDraft {
             scope: stored.scope(),
@@ -51,7 +51,7 @@ pub fn record(data: &[u8]) {
     }
 }
 
-/// A value: the first two bytes choose the kind. What is read is written back as it came.
+/// A value survives a round trip. The first two bytes choose the kind.
 pub fn value(data: &[u8]) {
     let Some((kind, bytes)) = data.split_first_chunk::<2>() else { return };
     let Ok((value, unknown)) = Value::decode(RecordKind(u16::from_le_bytes(*kind)), bytes) else { return };

@@ -1,4 +1,4 @@
-//! The words of the specification, one at a time: names, tags, digests, media types, ranges, scopes, session ids.
+//! Fuzz targets for the specification's tokens: names, tags, digests, media types, ranges, scopes and session ids.
 
 use node::auth::{RepositoryAction, TokenScope};
 use node::storage::uploads::UploadId;
@@ -8,7 +8,8 @@ use protocol::{Algorithm, Digest, Hasher, MediaType, ProjectName, Reference, Rep
 
 use super::text;
 
-/// Repository and project names: the grammar and nothing else, written back as they came or below `library/`.
+/// Repository and project names: exactly the grammar is accepted, and a name is written back unchanged or below
+/// `library/`.
 pub fn name(data: &[u8]) {
     let Some(text) = text(data) else { return };
     let full = if text.contains('/') { text.to_owned() } else { format!("library/{text}") };
@@ -30,7 +31,7 @@ pub fn name(data: &[u8]) {
     assert!(project.is_err() || project.is_ok_and(|project| project.as_str() == text));
 }
 
-/// The grammar of one component, told by its runs of separators instead of character by character.
+/// Checks the grammar of one component by its runs of separators, instead of character by character.
 fn is_component(text: &str) -> bool {
     let word = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     text.starts_with(word)
@@ -38,7 +39,7 @@ fn is_component(text: &str) -> bool {
         && text.split(word).all(|run| matches!(run, "" | "." | "_" | "__") || run.chars().all(|c| c == '-'))
 }
 
-/// Tags and references: the grammar and nothing else, written back as they came.
+/// Tags and references: exactly the grammar is accepted, and they survive a round trip.
 pub fn reference(data: &[u8]) {
     let Some(text) = text(data) else { return };
     let tag = text.parse::<Tag>();
@@ -72,8 +73,8 @@ pub fn media_type(data: &[u8]) {
     }
 }
 
-/// Digests as text, as database keys and as saved hash states: whatever is taken comes back the same, and the text from
-/// which file names are made is hexadecimal.
+/// Digests as text, as database keys and as saved hash states: accepted input survives a round trip, and the text used
+/// in file names is hexadecimal.
 pub fn digest(data: &[u8]) {
     if let Some(text) = text(data) {
         let parsed = text.parse::<Digest>();
@@ -89,7 +90,7 @@ pub fn digest(data: &[u8]) {
         assert_eq!(digest.to_string().parse(), Ok(digest));
     }
     for algorithm in Algorithm::ALL {
-        // What stands in a sidecar may be what a failing disk made of it.
+        // A failing disk may have corrupted a sidecar.
         let Some(mut hasher) = Hasher::restore(algorithm, data) else { continue };
         let Some(mut again) = Hasher::restore(algorithm, &hasher.save()) else {
             panic!("a state that was taken up is saved as one that is not")
@@ -135,7 +136,7 @@ pub fn range(data: &[u8]) {
     }
 }
 
-/// Token scopes: no more than was asked for, written and read again the same.
+/// Token scopes: they hold no more than was requested, and survive a round trip.
 pub fn scope(data: &[u8]) {
     let Some(text) = text(data) else { return };
     let Ok(scope) = text.parse::<TokenScope>() else { return };
@@ -167,7 +168,7 @@ pub fn upload_id(data: &[u8]) {
     assert!(parsed.is_err() || parsed.is_ok_and(|id| id.to_string() == text));
 }
 
-/// Randomness that is the input.
+/// An entropy source that returns the input.
 #[derive(Debug)]
 struct Given(Vec<u8>);
 

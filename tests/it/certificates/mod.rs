@@ -1,4 +1,4 @@
-//! Certificates are obtained and replaced while a node serves. Here: a client that keeps one TLS connection open.
+//! Obtaining and replacing certificates while a node serves. This file has a client that keeps one TLS connection open.
 
 mod acme;
 mod files;

@@ -32,7 +32,7 @@ fn story(_node: &TestNode, registry: &Registry) {
     let built = buildah.push("built-amd64", &format!("{PRIVATE}:built"));
     assert_eq!(crane.digest(&format!("{PRIVATE}:built")), built);
 
-    // What was built holds the base's layers, so they were not sent again but are all there.
+    // The built image includes the base's layers. They were not sent again, but must all be there.
     crane.validate(&format!("{PRIVATE}:built"));
     Buildah::at(registry).pull(&format!("{PRIVATE}:built")).expect_failure();
 

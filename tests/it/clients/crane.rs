@@ -15,7 +15,7 @@ fn story(node: &TestNode, registry: &Registry) {
     let crane = Crane::at(registry);
     let name = format!("{PRIVATE}:1.0");
 
-    // Signed out, and with a wrong password, nothing goes in.
+    // Pushes fail when signed out, and with a wrong password.
     crane.attempt_push(&images.single.layout, &name).expect_failure();
     crane.login(ADMIN, "wrong");
     crane.attempt_push(&images.single.layout, &name).expect_failure();

@@ -17,7 +17,7 @@ fn story(_node: &TestNode, registry: &Registry) {
     let old = helm.package("harbour", "1.2.0");
     let new = helm.package("harbour", "1.3.0+build.7");
     assert!(helm.push(&old, "shop/charts").starts_with("sha256:"));
-    // A plus sign may not stand in a tag; helm writes an underscore and reads it back.
+    // A tag can't contain a plus sign. helm writes an underscore and reads it back.
     helm.push(&new, "shop/charts");
 
     helm.pull("shop/charts/harbour", "1.2.0", "pulled").expect_success();

@@ -1,5 +1,5 @@
-//! Who signs in, and what they may then: the administrator, a person who is a guest, a robot of the system, a robot of
-//! a project; with each client's own way to present credentials. What was taken away is gone at the next pull.
+//! Login and permissions of the administrator, a guest user, a system robot and a project robot, with each client's own
+//! way to present credentials. A revocation takes effect at the next pull.
 
 use serde_json::{Value, json};
 use tests::{
@@ -17,13 +17,13 @@ const PROJECT: &str = "harbourside";
 const PERSON: &str = "deckhand";
 const PERSONS_PASSWORD: &str = "Deck-Hand-4711";
 
-/// Who there is, besides the administrator.
+/// The accounts besides the administrator.
 struct Crew {
     admin: Web,
     person: u64,
-    /// Of the system; may pull everywhere.
+    /// A system robot that may pull everywhere.
     puller: Robot,
-    /// Of the project; may push and pull there.
+    /// A project robot that may push and pull there.
     pusher: Robot,
 }
 
@@ -34,7 +34,7 @@ struct Robot {
 }
 
 impl Crew {
-    /// Makes them over the API, in Harbor's shapes, with a project where the person is a guest.
+    /// Creates them through Harbor's API, with a project in which the user is a guest.
     fn aboard(node: &TestNode) -> Self {
         let admin = node.admin();
         push::project(&admin, PROJECT, false);
@@ -60,7 +60,7 @@ impl Crew {
         put(&self.admin, &path, &now);
     }
 
-    /// A new secret, made by the registry.
+    /// Has the registry generate a new secret.
     fn refresh(&self, robot: &Robot) -> String {
         let path = format!("/api/v2.0/robots/{}", robot.id);
         let headers = [("Content-Type", "application/json")];
@@ -93,7 +93,7 @@ fn id_in(location: &str) -> u64 {
     last.unwrap_or_else(|| panic!("no id in Location {location:?}"))
 }
 
-/// An image that the administrator pushed by plain requests, and a copy where nobody else may look.
+/// Pushes an image as the administrator by plain requests, and another to a project that nobody else may read.
 fn image_there(crew: &Crew) -> String {
     push::image(&crew.admin, "elsewhere/app", "1", "elsewhere");
     push::image(&crew.admin, &format!("{PROJECT}/there"), "1", "there").digest
@@ -123,7 +123,7 @@ both!(with_helm, [super::helm::PROGRAM], helm_story);
 both!(with_docker, [super::PROGRAMS[0], super::PROGRAMS[1], super::PROGRAMS[2], super::docker::PROGRAM], docker_story);
 both!(with_basic_and_tokens, ["setpriv"], flows_story);
 
-/// Every way in over plain requests: basic, and a token asked for with the same credentials.
+/// Tests both login flows by plain requests: Basic, and a token for the same credentials.
 fn flows_story(node: &TestNode, _registry: &Registry) {
     let crew = Crew::aboard(node);
     image_there(&crew);
@@ -156,11 +156,11 @@ fn flows_story(node: &TestNode, _registry: &Registry) {
         assert_eq!(by_token(&held, "POST", &upload) == 202, pushes, "{user}");
         tokens.push(held);
     }
-    // The person and the project's robot see nothing of another project.
+    // The user and the project robot see nothing of another project.
     for (user, password) in [(PERSON, PERSONS_PASSWORD), (&crew.pusher.name, &crew.pusher.secret)] {
         assert_ne!(node.web().signed_in(user, password).get("/v2/elsewhere/app/manifests/1").status, 200, "{user}");
     }
-    // What was handed out ends with whom it was handed to: tokens too, at once.
+    // Credentials end with their account at once, including tokens.
     crew.dismiss();
     crew.disable(&crew.puller);
     let fresh = crew.refresh(&crew.pusher);
@@ -329,7 +329,7 @@ fn docker_story(node: &TestNode, registry: &Registry) {
     pusher.tag(&name, "elsewhere/app:2");
     pusher.push("elsewhere/app:2").expect_failure();
 
-    // One engine, one set of credentials a client.
+    // One engine, with a set of credentials per client.
     let pulling = Dockerd::start(registry, None);
     let signed_in = |user: &str, password: &str| {
         let docker = pulling.docker(registry);

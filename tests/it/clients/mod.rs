@@ -1,7 +1,7 @@
-//! Each registry client does its whole day's work against a node, over plain HTTP and over TLS.
+//! Each registry client's usual workflow against a node, over plain HTTP and over TLS.
 //!
-//! Every module tells the same kind of story: refused while signed out or with a wrong password, then sign in, push,
-//! list, pull elsewhere, copy, delete, as far as the client can. Each test has a node of its own.
+//! Every module runs the same steps, as far as its client can: rejection when signed out or with a wrong password, then
+//! sign in, push, list, pull elsewhere, copy and delete. Each test has its own node.
 
 mod buildah;
 mod containerd;
@@ -22,7 +22,7 @@ use tests::{
 /// A repository in a project that the first push creates, private.
 const PRIVATE: &str = "shop/till/app";
 
-/// Tells `story` against a fresh node when all `programs` are there.
+/// Runs `story` against a fresh node if all `programs` are installed.
 fn tell(programs: &[&str], start: fn() -> TestNode, story: fn(&TestNode, &Registry)) {
     if tools::present(programs) {
         let node = start();

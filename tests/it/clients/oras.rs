@@ -50,7 +50,7 @@ fn story(_node: &TestNode, registry: &Registry) {
     let fetched = oras.pull(&format!("{PRIVATE}@{sbom}"), "sbom");
     assert!(std::fs::read_to_string(fetched.join("sbom.txt")).expect("the file was pulled").starts_with("busybox"));
 
-    // The image goes elsewhere with what is said about it.
+    // The image is copied with its referrers.
     oras.copy_with_referrers(&name, "other/app:1.0");
     let mut copied = oras.discover("other/app:1.0", None);
     copied.sort();

@@ -1,6 +1,6 @@
-//! What must hold on a disk that a crash left: the contract of `docs/durability.md`, as one function.
+//! Checks the contract of `docs/durability.md` on a crashed disk.
 //!
-//! Owns nothing. It reads through the node's own storage, opened on that disk, and the audit log as a person would.
+//! It reads through the node's own storage, opened on that disk, and reads the audit log as a user would.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -49,7 +49,7 @@ fn read_file(fs: &dyn FileSystem, path: &Path) -> Verdict<Option<Vec<u8>>> {
     }
 }
 
-/// One look at what a crash left.
+/// One check of a crashed disk.
 pub(super) struct Look<'a> {
     pub(super) ground: &'a Ground,
     pub(super) fs: &'a dyn FileSystem,
@@ -58,7 +58,7 @@ pub(super) struct Look<'a> {
 }
 
 impl Look<'_> {
-    /// Everything but the audit log.
+    /// Checks everything but the audit log.
     pub(super) async fn at_content(&self) -> Verdict {
         let allowed = self.past.allowed(self.after);
         for (key, values) in &allowed {
@@ -96,7 +96,7 @@ impl Look<'_> {
         Ok(Some(stored.digest))
     }
 
-    /// A row's bytes are there, right, and have their tree.
+    /// Checks that a row's bytes exist, are correct, and have their tree.
     fn bytes(&self, digest: &Digest, row: &BlobRow) -> Verdict {
         if self.past.is_bent(digest, self.after) {
             return Ok(());
@@ -113,7 +113,7 @@ impl Look<'_> {
         Ok(())
     }
 
-    /// Projects, tags and manifests are what the records say, and nothing was said twice in one place.
+    /// Checks that projects, tags and manifests match the records, and that no position was used twice.
     async fn records(&self) -> Verdict {
         let meta = self.ground.store.meta();
         let report = rows_follow_records(meta).await.map_err(text)?;
@@ -190,12 +190,12 @@ impl Look<'_> {
         Ok(())
     }
 
-    /// Once the outbox is drained, the log has every event of what was promised exactly once, in order and without
-    /// holes, and none that was made up.
+    /// Checks that after the outbox is drained, the log has the event of every acknowledged write exactly once, in
+    /// order and without gaps, and no others.
     pub(super) fn at_audit_log(&self) -> Verdict {
         let dir = Path::new("/data/audit");
         let mut names: Vec<String> = self.fs.list(dir).map_err(text)?.into_iter().map(|entry| entry.name).collect();
-        // What a cut tore is put aside, and is no part of the log.
+        // Data torn by a power cut is set aside, and is not part of the log.
         names.retain(|name| !name.contains(".torn-"));
         names.sort_unstable();
         let mut events: Vec<AuditEntry> = Vec::new();
@@ -221,7 +221,7 @@ impl Look<'_> {
                 if let Some(what) = &step.event {
                     let told = AuditEvent { scope: None, ..event.told.clone() };
                     unless(told == AuditEvent::of(what), || format!("the event of {} tells another thing", step.name))?;
-                    // Nobody deletes a project in this day: all that is told of one is told of the same scope.
+                    // The workload deletes no project, so all events of a project have the same scope.
                     let known =
                         event.told.project.clone().map(|project| *scopes.entry(project).or_insert(event.told.scope));
                     let scope = event.told.scope;

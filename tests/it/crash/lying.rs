@@ -1,6 +1,5 @@
-//! A disk that says "synced" and lies, about one kind of thing: what proves that the checks can fail.
-//!
-//! Owns nothing: everything but the syncs it drops goes to the disk below.
+//! A disk that silently drops one kind of sync, to prove that the checks can fail. Everything else goes to the
+//! underlying disk.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,10 +7,10 @@ use std::sync::Arc;
 
 use protocol::seam::{Access, DirEntry, File, FileSystem, Space};
 
-/// What the disk lies about.
+/// The kind of sync that the disk drops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lie {
-    /// The directories blobs have their names in.
+    /// The directories of blobs.
     BlobNames,
     /// The bytes of uploads.
     UploadBytes,

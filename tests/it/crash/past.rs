@@ -1,8 +1,7 @@
-//! What was done before the power went: a day in the life of a registry, one intent after the other, and what each
-//! answer promised.
+//! The workload before the power cut: a sequence of intents, with the guarantee that each response gave.
 //!
-//! A [`Past`] owns the list of [`Step`]s. It never says more than the answers did: of an intent that was not answered,
-//! or was answered with an error, it says that it may have happened.
+//! A [`Past`] owns the list of [`Step`]s. It claims no more than the responses did: an intent with no response or with
+//! an error may or may not have happened.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -24,7 +23,7 @@ use protocol::seam::Clock;
 use protocol::{Algorithm, Digest, ProjectName, RepositoryName, Tag, tree};
 use simulations::{SimClock, SimDisk};
 
-/// Something that can be there or not, or name something else.
+/// An item that can exist or not, or point to another.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
     Project(ProjectName),
@@ -33,17 +32,17 @@ pub(super) enum Key {
     Tag(RepositoryName, Tag),
 }
 
-/// What is found under a [`Key`]; `None`: nothing. A project stands for the digest of its name.
+/// The value under a [`Key`], or `None` if it is absent. A project's value is the digest of its name.
 pub(super) type Value = Option<Digest>;
 
-/// How an intent was answered.
+/// The response to an intent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answered {
-    /// With a promise.
+    /// Acknowledged.
     Promised,
-    /// With a reason why nothing was done.
+    /// Rejected, with nothing done.
     Refused,
-    /// With an error.
+    /// Failed with an error.
     Failed,
 }
 
@@ -53,21 +52,21 @@ pub(super) struct Step {
     pub(super) name: String,
     /// The name it has in the audit log.
     pub(super) request: String,
-    /// Operations of the disk before it began, and before it was answered.
+    /// The disk's operation count at its start and at its response.
     pub(super) span: (usize, usize),
     pub(super) answered: Answered,
     pub(super) error: Option<String>,
-    /// What may hold from its beginning on.
+    /// The values that may hold from its start.
     may: Vec<(Key, Value)>,
-    /// What holds from its answer on.
+    /// The values that must hold from its response.
     must: Vec<(Key, Value)>,
-    /// The event it wrote, once it is promised.
+    /// The event that it wrote, once it is acknowledged.
     pub(super) event: Option<EventDetail>,
 }
 
 impl Step {
-    /// Whether its answer promised that something was written. A copy of the metadata is none: it may still be taken
-    /// of a store that takes no writes.
+    /// Whether its response acknowledged a write. A copy of the metadata does not count, since it may succeed on a
+    /// store that rejects writes.
     pub(super) fn promised_a_write(&self) -> bool {
         self.answered == Answered::Promised && (!self.must.is_empty() || self.event.is_some())
     }
@@ -87,16 +86,16 @@ pub(super) struct Past {
     pub(super) steps: Vec<Step>,
     /// Contents by digest, with their length.
     pub(super) sizes: BTreeMap<Digest, u64>,
-    /// The tree beside a large blob, as it was when the blob was promised.
+    /// The tree of each large blob, as it was when the blob was acknowledged.
     pub(super) trees: BTreeMap<Digest, Vec<u8>>,
     /// Blobs each manifest needs.
     pub(super) needs: BTreeMap<Digest, Vec<Digest>>,
-    /// Bytes that a test bent, from the operation on until the other.
+    /// Blobs that a test corrupted, with the range of operations in which they are corrupt.
     pub(super) bent: BTreeMap<Digest, (usize, usize)>,
 }
 
 impl Past {
-    /// What may be found under each key after a cut at `after`.
+    /// Returns the allowed values of each key after a cut at `after`.
     pub(super) fn allowed(&self, after: usize) -> BTreeMap<Key, BTreeSet<Value>> {
         let mut allowed: BTreeMap<Key, BTreeSet<Value>> = BTreeMap::new();
         for step in &self.steps {
@@ -121,24 +120,24 @@ impl Past {
         self.bent.get(digest).is_some_and(|(from, until)| *from <= after && (after < *until || *until == usize::MAX))
     }
 
-    /// Promises made.
+    /// The number of acknowledged steps.
     pub(super) fn promises(&self) -> usize {
         self.steps.iter().filter(|step| step.answered == Answered::Promised).count()
     }
 }
 
-/// Where a blob has its name.
+/// Returns the path of a blob.
 pub(super) fn path_of(digest: &Digest) -> PathBuf {
     let hex = digest.hex();
     Path::new("/data/blobs").join(digest.algorithm().as_str()).join(&hex[..2]).join(hex)
 }
 
-/// Where its tree is.
+/// Returns the path of its tree.
 pub(super) fn tree_path_of(digest: &Digest) -> PathBuf {
     PathBuf::from(format!("{}.tree", path_of(digest).display()))
 }
 
-/// What an intent came to.
+/// The result of an intent.
 struct Did {
     must: Vec<(Key, Value)>,
     event: Option<EventDetail>,
@@ -146,10 +145,10 @@ struct Did {
 
 type Fault = Box<dyn Error + Send + Sync>;
 
-/// Longest wait for one answer: far beyond what any takes.
+/// The timeout for one response, far longer than any takes.
 const ANSWER: Duration = Duration::from_secs(60);
 
-/// Who does it all.
+/// The driver of the workload.
 pub(super) struct Worker<'a> {
     pub(super) ground: &'a mut Ground,
     pub(super) disk: &'a SimDisk,
@@ -372,7 +371,7 @@ impl Worker<'_> {
         self.step("unlink a blob".into(), may, intent).await;
     }
 
-    /// Links GC may take, once their leases are over: those no manifest needs for certain.
+    /// Returns the links that GC may remove once their leases expire: those that no manifest needs for certain.
     fn loose_links(&self) -> Vec<(Key, Value)> {
         let allowed = self.past.allowed(usize::MAX);
         let mut pinned = BTreeSet::new();
@@ -396,7 +395,7 @@ impl Worker<'_> {
             let mut must = Vec::new();
             for (key, _) in loose {
                 let Key::Link(repository, digest) = &key else { continue };
-                // What is gone now stays gone; what waits for a lease may still go.
+                // A removed link stays removed. One that still has a lease may be removed later.
                 if store.meta().blob(repository, digest).await?.is_none() {
                     must.push((key, None));
                 }
@@ -432,7 +431,7 @@ impl Worker<'_> {
         self.step("take a snapshot".into(), Vec::new(), intent).await;
     }
 
-    /// Bits of a blob rot, and a scrub finds them.
+    /// Corrupts a blob, and has a scrub find it.
     async fn rot_and_scrub(&mut self, repository: &str, digest: Digest) {
         if self.disk.flip_bit(&path_of(&digest), 1, 0).is_err() {
             return;
@@ -450,7 +449,7 @@ impl Worker<'_> {
         self.step("scrub".into(), may, intent).await;
     }
 
-    /// The day.
+    /// Runs the workload.
     pub(super) async fn work(&mut self) {
         let (small, large, other, litter, rotten) =
             (content(1, 900), content(2, 150_000), content(3, 5_000), content(4, 70_000), content(5, 2_000));
@@ -468,7 +467,7 @@ impl Worker<'_> {
         self.delete_tag("team/app", "v1").await;
         let rotten_digest = self.blob("team/app", Algorithm::Sha256, &rotten, 1).await;
         self.rot_and_scrub("team/app", rotten_digest).await;
-        // Rot that was not put aside is not known of: a push finds the blob there and mends nothing.
+        // Corruption that the scrub did not set aside is unknown: a push finds the blob and repairs nothing.
         let is_known = self.past.steps.last().is_some_and(|step| step.answered == Answered::Promised);
         self.blob("team/app", Algorithm::Sha256, &rotten, 1).await;
         let end = self.disk.op_count();
@@ -484,7 +483,7 @@ impl Worker<'_> {
         self.clock.advance(Duration::from_secs(3 * 3600));
         self.collect().await;
         self.drain().await;
-        // The same bytes again after they were taken; a tag that moves back; a push that changes nothing.
+        // The same bytes again after their removal, a tag that moves back, and a push that changes nothing.
         self.blob("team/app", Algorithm::Sha256, &large, 1).await;
         self.publish("team/app", "first", &["latest"], &[config, layer]).await;
         self.publish("team/app", "second", &["v2"], &[config, long]).await;

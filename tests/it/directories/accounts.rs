@@ -1,4 +1,4 @@
-//! Whose account is whose: equal names in several sources, renamed people, and moves between sources.
+//! The mapping of users to accounts: equal names in several sources, renamed users, and moves between sources.
 
 use tests::node::PASSWORD;
 use tests::slapd::{group, person};
@@ -34,7 +34,7 @@ fn an_equal_name_never_gives_the_account_or_the_group_of_another() {
     assert!(!Client::new(&node, "ada@partner", "partner-password").may_push(), "her devs has the same DN");
     assert!(refused(&node, "user create ada --email other@example.org --generate").1.contains("already exists"));
 
-    // The stable id decides: a renamed person keeps the account, and the next holder of the name gets another.
+    // The stable id decides: a renamed user keeps the account, and the next holder of the name gets another.
     assert_eq!(logs_in(&node, "lee", "lee-password"), "lee");
     appoint(&node.admin(), "team", "lee", 2);
     ldap.change(&format!("dn: {}\nchangetype: modrdn\nnewrdn: uid=kim\ndeleteoldrdn: 1\n", person("lee")));
@@ -48,7 +48,7 @@ fn an_equal_name_never_gives_the_account_or_the_group_of_another() {
     run(&node, "project member add shop kim@corp --role guest");
     assert!(refused(&node, "user create kim --email kim@other.example --generate").1.contains("already exists"));
 
-    // Nobody else gets a name that stands for a person of a source.
+    // Nobody else can take a name that refers to a user of a source.
     assert!(refused(&node, "user create eve@Corp --email eve@example.org --generate").1.contains("ldap/corp"));
     partner.add_person("eve@corp", "eve-password");
     assert_eq!(logs_in(&node, "eve@corp@partner", "eve-password"), "eve@corp@partner");

@@ -5,7 +5,7 @@ use tests::slapd::{PEOPLE, READER, READER_PASSWORD, SUFFIX, group};
 
 use super::*;
 
-/// What Harbor's Terraform provider sends, without the password.
+/// The settings that Harbor's Terraform provider sends, without the password.
 pub(crate) fn settings(ldap: &Slapd) -> Value {
     json!({
         "auth_mode": "ldap_auth", "ldap_url": ldap.url(), "ldap_search_dn": READER, "ldap_base_dn": PEOPLE,

@@ -69,7 +69,7 @@ fn a_person_logs_in_and_gets_the_roles_of_nested_groups() {
     node.web().signed_in("bob", "bob-password").get("/api/v2.0/identity/sources").expect(200);
     node.web().signed_in("ada", ADA).get("/api/v2.0/identity/directories").expect(403);
 
-    // A second run changes nothing, and pruning spares the people of a source.
+    // A second run changes nothing, and pruning spares the users of a source.
     let plan = run(&node, &format!("apply -f {} --prune --dry-run", file.display())).to_string();
     assert!(!plan.contains("\"change\"") && !plan.contains("\"create\"") && !plan.contains("ada"), "{plan}");
     let audit = || node.cli(&["audit", "export"]).expect_success().stdout();
@@ -103,7 +103,7 @@ fn changes_in_the_directory_take_effect_without_a_log_in() {
     assert!(!client.is_logged_in(), "a lesser right ends the log-ins");
     assert_eq!(binds(&ldap, "ada"), tried);
 
-    // An appointment by hand outlasts the group, and no demotion is taken that the group would undo.
+    // A manual appointment outlasts the group, and a demotion that the group would undo is rejected.
     let flag = |flag: bool| {
         let path = format!("/api/v2.0/users/{}/sysadmin", run(&node, "user show ada")["user_id"]);
         node.admin().send("PUT", &path, &[], format!(r#"{{"sysadmin_flag": {flag}}}"#).as_bytes()).status

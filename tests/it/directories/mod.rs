@@ -1,4 +1,4 @@
-//! People log in with the passwords of real directories: `OpenLDAP`, and in the long suite Samba as Active Directory.
+//! Logins against real directories: `OpenLDAP`, and in the long suite Samba as Active Directory.
 
 mod accounts;
 pub(crate) mod harbor;
@@ -101,7 +101,7 @@ fn until(what: &str, mut condition: impl FnMut() -> bool) {
     wait::until(what, SOON, || condition().then_some(()));
 }
 
-/// How often somebody tried a person's password.
+/// Counts the bind attempts with a user's name.
 fn binds(ldap: &Slapd, name: &str) -> usize {
     ldap.log().matches(&format!("BIND dn=\"{}\" method=", person(name))).count()
 }

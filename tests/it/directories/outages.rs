@@ -1,4 +1,5 @@
-//! The directory or headquarters is away: kept passwords count for a time, and a refusal ends them everywhere.
+//! Outages of the directory or headquarters: cached passwords stay valid for a time, and a rejection invalidates them
+//! everywhere.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -59,7 +60,7 @@ fn a_distant_directory_is_waited_for_unless_the_password_is_the_kept_one() {
     until("the directory at the shop", || !run(&shop, "identity list")[0].is_null());
     assert_eq!(logs_in(&shop, "ada", ADA), "ada");
     ldap.modify(&person("ada"), "replace", "userPassword", "second-password");
-    // The kept password counts before the directory answers, and its answer then ends it.
+    // The cached password works until the directory responds, which then invalidates it.
     until("the end of the old password", || account(&hq, "ada", ADA).is_none());
     assert_eq!(logs_in(&hq, "ada", "second-password"), "ada");
     let test = run(&hq, "identity test corp");
@@ -162,7 +163,7 @@ fn a_guesser_at_a_shop_keeps_nobody_from_a_first_log_in_at_another_address() {
     let status = |name: &str, password: &str, address: &str| {
         shop.web().signed_in(name, password).send("GET", "/v2/", &[("X-Forwarded-For", address)], &[]).status
     };
-    // All that one address may guess at once.
+    // Use up the burst of attempts that one address is allowed.
     (0..20).for_each(|n| assert_eq!(status("ada", &format!("guess-{n}"), "192.0.2.1"), 401));
     assert_eq!(status("ada", ADA, "192.0.2.2"), 200, "{}", hq.log());
 }
@@ -207,7 +208,7 @@ fn a_person_who_left_is_logged_out_while_groups_cannot_be_read() {
     let node = node();
     connect(&node, "corp", &ldap, "--refresh 1h --id-attribute uid");
     let stays = Client::new(&node, "ada", ADA);
-    // People are read in the order of their ids, so three fail before the last.
+    // Users are read in the order of their ids, so three fail before the last.
     for name in ["bob", "cy", "zed"] {
         ldap.add_person(name, "their-password");
         logs_in(&node, name, "their-password");

@@ -30,7 +30,7 @@ pub(crate) struct Receiver {
 }
 
 impl Receiver {
-    /// One that this node may reach.
+    /// Starts a receiver that this node may reach.
     #[expect(clippy::disallowed_methods, reason = "a server of the test runs on a thread beside it")]
     pub(crate) fn for_node(node: &TestNode) -> Self {
         node.cli(&["settings", "set", "webhook_allowed_networks=127.0.0.1"]).expect_success();
@@ -53,7 +53,7 @@ impl Receiver {
         receiver
     }
 
-    /// The deliveries that got this status, once there are so many.
+    /// Waits for `count` deliveries that got this status, and returns them.
     pub(crate) fn until(&self, status: u16, count: usize) -> Vec<Delivery> {
         wait::until(&format!("{count} deliveries with {status}"), SOON, || {
             let all: Vec<_> = self.received.lock().unwrap().iter().filter(|it| it.status == status).cloned().collect();

@@ -1,4 +1,4 @@
-//! Who may: objects of others, ways around the question, and secrets that show.
+//! Authorization flaws: access to others' objects, bypasses of the check, and leaked secrets.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -23,7 +23,7 @@ fn unknown_and_privileged_fields_are_refused() {
     ] {
         node.admin().post_json("/api/v2.0/projects", &body).expect(400);
     }
-    // A field that clients send back although it can't be set is read and not obeyed.
+    // A read-only field that clients send back is accepted and ignored.
     node.admin().post_json("/api/v2.0/projects", &json!({"project_name": "b", "owner_id": 99})).expect(201);
     assert_eq!(node.admin().get("/api/v2.0/projects/b").expect(200).json()["owner_name"], "admin");
     let names = node.admin().get("/api/v2.0/projects?page_size=100").expect(200).text();
@@ -152,7 +152,7 @@ fn the_answer_to_the_unauthorised_does_not_depend_on_the_body() {
     for (name, body) in [
         ("none", "Content-Length: 0\r\n\r\n".to_owned()),
         ("some", "Content-Length: 5\r\n\r\nabcde".to_owned()),
-        // Said to be huge and never sent: the answer comes all the same.
+        // A huge body is announced and never sent, and the node still responds.
         ("huge", "Content-Length: 99999999999\r\n\r\n".to_owned()),
         ("chunked", "Transfer-Encoding: chunked\r\n\r\n5\r\nabcde\r\n0\r\n\r\n".to_owned()),
         ("expected", "Expect: 100-continue\r\nContent-Length: 99999999999\r\n\r\n".to_owned()),
@@ -176,7 +176,7 @@ fn hostile_hosts_do_not_reach_the_challenge() {
     }
     let request = "GET /v2/ HTTP/1.1\r\nHost: good.example:5000\r\nX-Forwarded-Host: evil.example\r\nX-Forwarded-Proto: https\r\nConnection: close\r\n\r\n";
     let answer = raw(&node, request.as_bytes());
-    // Who says HTTPS gets links that begin so, and to the host it asked.
+    // A client that claims HTTPS gets HTTPS links to the host that it requested.
     assert!(answer.contains("realm=\"https://good.example:5000/service/token\""), "{answer}");
     let answer =
         raw(&node, b"GET /v2/ HTTP/1.1\r\nHost: x\r\nX-Request-Id: a\tb{}<script>\r\nConnection: close\r\n\r\n");

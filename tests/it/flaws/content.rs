@@ -1,4 +1,4 @@
-//! Content that is not what it is said to be, and digests that would be paths.
+//! Content that does not match its declared type or digest, and path traversal through digests.
 
 use std::fs;
 

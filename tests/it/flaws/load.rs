@@ -1,4 +1,4 @@
-//! Too much of something: bodies, depth, frames, connections, time, labels.
+//! Resource exhaustion: bodies, depth, frames, connections, time and labels.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -53,7 +53,7 @@ fn every_route_has_a_body_limit() {
         ("POST", "/api/v2.0/mesh/node/gc"),
         ("POST", "/v2/_catalog"),
     ] {
-        // Refused, or the connection closed on a body nobody reads; never taken in.
+        // The request is rejected, or the connection is closed on the unread body. It is never accepted.
         if let Some(answer) = admin.try_send(method, target, &[("Content-Type", "application/json")], &large) {
             assert!(answer.status >= 400 || target.ends_with("/gc"), "{method} {target}: {}", answer.status);
         }
@@ -70,7 +70,7 @@ fn a_compressed_body_is_not_unpacked() {
     let headers = [("Content-Type", push::MANIFEST), ("Content-Encoding", "gzip")];
     let refused = admin.send("PUT", "/v2/shop/app/manifests/x", &headers, packed);
     assert!([400, 415].contains(&refused.status), "{}", refused.status);
-    // A blob's bytes are kept as they came, whatever the header says.
+    // A blob's bytes are stored unchanged, whatever the header says.
     let digest = digest_of(packed);
     let to = push::with_query(&push::begin(&admin, "shop/app"), &format!("digest={digest}"));
     admin.send("PUT", &to, &[], packed).expect(201);

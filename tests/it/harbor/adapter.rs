@@ -9,7 +9,7 @@ use std::thread::{self, JoinHandle};
 use serde_json::{Value, json};
 use tests::{image::digest_of, push, web::Web};
 
-/// What the adapter wants in `Authorization: Bearer`.
+/// The token that the adapter expects in `Authorization: Bearer`.
 pub(super) const SECRET: &str = "secret-of-the-adapter";
 pub(super) const REPORT: &str = "application/vnd.security.vulnerability.report; version=1.1";
 pub(super) const OLD_REPORT: &str = "application/vnd.scanner.adapter.vuln.report.harbor+json; version=1.0";
@@ -18,14 +18,14 @@ const SBOM_REPORT: &str = "application/vnd.security.sbom.report+json; version=1.
 /// A status, more headers, and a body.
 pub(super) type Reply = (u16, String, String);
 
-/// How the adapter behaves, and what it has seen.
+/// The adapter's behaviour, and the requests that it has received.
 #[derive(Default)]
 pub(super) struct Conduct {
-    /// It speaks version 1.0: no SBOMs, the older report, and the pass as a token.
+    /// Whether it speaks version 1.0: no SBOMs, the older report, and the pull credential as a token.
     pub(super) is_old: bool,
-    /// It says that no report is ready.
+    /// Whether it responds that no report is ready.
     pub(super) is_slow: bool,
-    /// Its answer to every request for a report.
+    /// Its response to every request for a report.
     pub(super) reply: Option<Reply>,
     /// The bodies of the scans that it accepted.
     pub(super) scans: Vec<Value>,

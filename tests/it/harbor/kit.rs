@@ -1,4 +1,4 @@
-//! What the stories of Harbor's API share: requests with JSON, robots, signatures.
+//! Helpers for the tests of Harbor's API: requests with JSON, robots and signatures.
 
 use serde_json::{Value, json};
 use tests::{
@@ -18,7 +18,7 @@ pub(crate) fn read(web: &Web, path: &str) -> Value {
     web.get(&format!("/api/v2.0{path}")).expect(200).json()
 }
 
-/// Makes something; gives back its path below `/api/v2.0`.
+/// Creates a resource, and returns its path below `/api/v2.0`.
 #[track_caller]
 pub(crate) fn create(web: &Web, path: &str, body: &Value) -> String {
     api(web, "POST", path, body).expect(201).header("location").replace("/api/v2.0", "")
@@ -47,7 +47,7 @@ pub(crate) fn attaching(subject: &str, suffix: &str) -> String {
     format!("{}.{suffix}", subject.replace(':', "-"))
 }
 
-/// Attaches something in the form that cosign 2 gives it; gives back its digest.
+/// Attaches an artifact as cosign 2 does, and returns its digest.
 pub(crate) fn attach(web: &Web, repository: &str, subject: &str, suffix: &str) -> String {
     let payload = format!("{suffix} of {repository}@{subject}").into_bytes();
     push::blob(web, repository, b"{}");

@@ -1,6 +1,6 @@
-//! The Harbor-compatible API, witnessed by clients that others wrote: Harbor's own Go client, a Python client with its
-//! models, and a conformance run against Harbor's description. Each test has a node of its own; this module pushes
-//! what the programs find there. Beside them are stories that send what other software written for Harbor sends.
+//! The Harbor-compatible API, tested with third-party clients: Harbor's own Go client, a Python client with its models,
+//! and a conformance run against Harbor's API description. Each test has its own node, and this module pushes the
+//! programs' fixtures. Further tests send the requests of other software written for Harbor.
 
 mod adapter;
 mod content;
@@ -26,8 +26,8 @@ use tests::{
 const PROJECT: &str = "harbourside";
 const REPOSITORY: &str = "till/app";
 
-/// Pushes an image under two tags, an index over it and an untagged sibling, and an artifact about the image; gives
-/// what the programs have to know, as their environment.
+/// Pushes an image under two tags, an index over it and an untagged sibling, and an artifact about the image. Returns
+/// the environment that describes them to the programs.
 fn pushed(node: &TestNode) -> Vec<(String, String)> {
     let admin = node.admin();
     let repository = format!("{PROJECT}/{REPOSITORY}");
@@ -78,12 +78,12 @@ fn pushed(node: &TestNode) -> Vec<(String, String)> {
     .into()
 }
 
-/// Where the programs' sources are.
+/// The directory of the programs' sources.
 fn sources() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("harbor")
 }
 
-/// The Python that `tests/setup` gave the packages to; the calling story is skipped when it is not there.
+/// Returns the Python environment of `tests/setup`, or skips the calling test if it is missing.
 fn python() -> Option<PathBuf> {
     let python = tools::directory().join("python/bin/python3");
     if python.exists() {
@@ -93,7 +93,7 @@ fn python() -> Option<PathBuf> {
     None
 }
 
-/// Fails with what the program said was wrong, unless it passed with at least `least` steps.
+/// Fails with the program's reported failures, unless it passed with at least `least` steps.
 #[track_caller]
 fn judge(finished: &Finished, node: &TestNode, least: u32) {
     let said = finished.everything();

@@ -1,4 +1,4 @@
-//! A Python client reads every answer into its own models, which refuse what is not as Harbor says it:
+//! A Python client parses every response into its own models, which reject deviations from Harbor's API:
 //! `tests/harbor/python/models.py`.
 
 use tests::node::TestNode;

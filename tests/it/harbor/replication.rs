@@ -63,7 +63,7 @@ impl Endpoint {
         self.v2(repository, method, &format!("/v2/{repository}/{below}"), &[], b"")
     }
 
-    /// What is replicated of a repository: tags, or digests where there are none.
+    /// Returns the replicated references of a repository: tags, or digests where there are none.
     fn references(&self, repository: &str) -> Vec<String> {
         let list = artifacts(repository);
         let one = |digest: &String| read(&self.robot, &format!("{list}/{digest}?with_accessory=true&with_tag=true"));

@@ -1,4 +1,4 @@
-//! Administration as the Terraform provider, harbor-cli and generated clients ask for it.
+//! Administration requests as the Terraform provider, harbor-cli and generated clients send them.
 
 use serde_json::{Value, json};
 use tests::{
@@ -51,7 +51,7 @@ fn other_spellings_get_the_same_answer() {
     let own = each(&read(&admin, "/users/current/permissions?scope=/project/1/artifact&relative=true"), "resource");
     assert!(!own.is_empty() && own.iter().all(|resource| resource == "."), "{own:?}");
     api(&node.web(), "GET", "/users/", &Value::Null).expect(401);
-    // As a script sends it whose variable is empty.
+    // The request of a script whose variable is empty.
     api(&admin, "DELETE", "/projects/shop/repositories/till/artifacts/", &Value::Null).expect(405);
     for switch in [true, false] {
         api(&admin, "PUT", "/configurations/", &json!({"read_only": switch})).expect(200);
@@ -174,7 +174,7 @@ fn a_robot_logs_in_with_the_secret_it_brought_along() {
         before = admin.signed_in("robot$ci", &secret);
         before.get("/service/token?service=portolan").expect(200);
     }
-    // Under this prefix a person and a robot have one name.
+    // With this prefix a user and a robot have the same name.
     create(&admin, "/users", &person("bot-ci"));
     api(&admin, "PUT", "/configurations", &json!({"robot_name_prefix": "bot-"})).expect(200);
     for (secret, is_person) in [(PASSWORD, true), (&of_length(8), false)].repeat(2) {

@@ -1,4 +1,4 @@
-//! Scans by an adapter: what it is told, what its credential is good for, and what is made of its answers.
+//! Scans by an adapter: the requests that it receives, the rights of its credential, and the handling of its responses.
 
 use std::time::Duration;
 
@@ -122,13 +122,13 @@ fn an_adapter_pulls_with_a_pass_that_is_good_for_nothing_else() {
     assert!(again["end_time"].as_str() > done["end_time"].as_str(), "{again}");
     assert_eq!(stop(&admin), 202, "the scan has ended");
 
-    // Members see the scanner, and neither where it is nor its secret.
+    // Members see the scanner, but neither its URL nor its secret.
     let member = robot(&admin, "member", &[("shop", "scanner:read scanner:create")]);
     for path in ["/projects/shop/scanner", "/projects/shop/scanner/candidates"] {
         let shown = read(&member, path).to_string();
         assert!(shown.contains("\"healthy\"") && !shown.contains("127.0.0.1") && !shown.contains("Bearer"), "{shown}");
     }
-    // Pulls are noted at the latest when the node stops.
+    // Pulls are recorded at the latest when the node stops.
     node.stop();
     node.restart();
     assert_eq!(read(&node.admin(), "/projects/shop/repositories/till")["pull_count"], 0);
@@ -165,7 +165,7 @@ fn an_adapter_that_misbehaves_gives_no_verdict_and_no_secret_travels() {
     assert_eq!(scan_overview(&admin, "Success")["summary"]["total"], 1, "an adapter of version 1.0");
     assert!(adapter.conduct().scans[0]["registry"]["authorization"].as_str().unwrap().starts_with("Bearer "));
 
-    // The secret stays behind when the URL changes, also for a trial.
+    // The secret is not sent to a changed URL, even for a ping.
     let id = read(&admin, &scanner)["id"].take();
     let tried = api(&admin, "POST", "/scanners/ping", &json!({"id": id, "url": elsewhere.url()})).expect(400);
     assert!(tried.text().contains("no secret"), "{}", tried.text());

@@ -1,4 +1,4 @@
-//! From Harbor: another Portolan, which speaks its interface; and answers as Harbor writes them, over a real registry.
+//! Imports from Harbor: from another Portolan, which has its API, and from Harbor's own responses over a real registry.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -32,7 +32,7 @@ robots:
   - { name: watcher, rights: [{ on: "*", permissions: ["repository:pull"] }] }
 "##;
 
-/// Those of the kind that a plan does something with, as `ACT KIND NAME`.
+/// Returns the steps of a plan that change something, as `ACT KIND NAME`.
 fn steps(plan: &Value) -> Vec<String> {
     let word = |step: &Value, field: &str| step[field].as_str().unwrap_or_default().to_owned();
     let all = plan.as_array().unwrap().iter().filter(|step| step["act"] != "leave");
@@ -68,7 +68,7 @@ fn a_portolan_comes_over_with_all_that_governs_it() {
         "{done}"
     );
     assert_eq!(done["governed"]["plan"], planned["governed"]["plan"]);
-    // The file that made the one says that nothing has to be changed at the other.
+    // The file that configured the source finds nothing to change at the target.
     let left = near.cli(&["apply", "-f", &file, "--dry-run", "--output", "json"]).expect_success().stdout();
     let left: Value = serde_json::from_str(&left).unwrap();
     assert_eq!(steps(&left["plan"]), [""; 0], "{left}");
@@ -77,14 +77,14 @@ fn a_portolan_comes_over_with_all_that_governs_it() {
     assert_whole(&here, "shop/app/web", &untagged.digest, &untagged.manifest);
     assert_whole(&here, "shop/app/web", &digest_of(&sbom), &sbom);
 
-    // The new secrets stand where they were asked for, for their owner alone, and open what they should.
+    // The new secrets are in the requested file, readable only by its owner, and they work.
     assert_eq!((&done["shown_once"], fs::metadata(&kept).unwrap().permissions().mode() & 0o777), (&json!([]), 0o600));
     let lines = fs::read_to_string(&kept).unwrap();
     let robot = lines.lines().find_map(|line| line.strip_prefix("robot$shop+ci:")).expect("the robot's secret");
     near.web().signed_in("robot$shop+ci", robot).get("/v2/shop/app/web/manifests/v1").expect(200);
     assert_eq!(lines.lines().count(), 2);
 
-    // Who was let in meanwhile is not shut out again.
+    // A user who was enabled meanwhile is not disabled again.
     near.cli(&["user", "enable", "eve"]).expect_success();
     let (exit, again) = import(&near, &from);
     assert_eq!(
@@ -117,7 +117,7 @@ fn the_newest_images_are_still_the_newest() {
 
 const BANNER: &str = r#"{"closable":true,"message":"We move on Friday","type":"warning"}"#;
 
-/// A Harbor with a project `harbourside`, as its version 2.13 answers an administrator. `registry`: its content.
+/// Responds to an administrator as Harbor 2.13 does, with a project `harbourside` that holds `artifacts`.
 fn harbor(asked: &Asked, artifacts: &Value) -> Option<Answer> {
     let path = asked.target.strip_prefix("/api/v2.0")?;
     let time = "2025-11-02T09:21:37.000Z";
@@ -267,7 +267,7 @@ fn a_harbor_comes_over_as_it_answers() {
     assert_eq!((&gc["when"], &gc["parameters"]["untagged_after"]), (&json!("0 0 0 * * 6"), &json!("2h")));
     assert_eq!((&purge["when"], &purge["parameters"]["audit_retention_hour"]), (&json!("0 0 3 * * *"), &json!(720)));
     assert_eq!(here.get("/api/v2.0/systeminfo").json()["banner_message"], BANNER);
-    // What an administrator has set here stays.
+    // An administrator's local settings are kept.
     node.cli(&["job", "schedule", "gc", "off"]).expect_success();
     let (_, again) =
         import(&node, &["harbor", &there.url(), "--login", "admin", "--secret-file", &password, "--no-content"]);

@@ -1,4 +1,4 @@
-//! From registries that break off, lie, or lead nowhere.
+//! Imports from registries that abort, lie, or lead nowhere.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use tests::push;
 use super::there::{Answer, Asked, There};
 use super::{assert_whole, import};
 
-/// What a registry has of one repository, by the end of its path: `manifests/v1`, `blobs/sha256:…`.
+/// The content of one repository, by the end of its path: `manifests/v1`, `blobs/sha256:…`.
 type Content = BTreeMap<String, Vec<u8>>;
 
-/// An image with a layer of so many bytes, under a tag.
+/// Adds a tagged image with a layer of `size` bytes.
 fn image(content: &mut Content, tag: &str, size: usize) -> (Vec<u8>, String) {
     let config = json!({ "architecture": "amd64", "os": "linux", "tag": tag }).to_string().into_bytes();
     let layer: Vec<u8> = tag.bytes().cycle().take(size).collect();

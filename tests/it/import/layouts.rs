@@ -1,4 +1,4 @@
-//! From files: what skopeo and Docker write.
+//! Imports from the files that skopeo and Docker write.
 
 use tests::clients::Client;
 use tests::clients::skopeo::PROGRAM;
@@ -62,7 +62,7 @@ fn what_docker_saves_comes_over() {
     assert_eq!((exit, &done["failed"], &done["images"]), (Some(0), &0.into(), &1.into()), "{done}");
     let manifest = node.admin().get("/v2/shop/boat/manifests/v1").expect(200);
     assert_whole(&node.admin(), "shop/boat", "v1", &manifest.body);
-    // What was loaded is what came: skopeo writes the config anew, and its layers stay the same.
+    // Compare the content: skopeo rewrites the config, but the layers stay the same.
     let config = manifest.json()["config"]["digest"].as_str().unwrap().to_owned();
     let config = node.admin().get(&format!("/v2/shop/boat/blobs/{config}")).expect(200).json();
     assert_eq!(config["rootfs"]["diff_ids"].to_string(), docker.layers("shop/boat:v1").trim());

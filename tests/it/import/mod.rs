@@ -1,5 +1,5 @@
-//! `portolan import`, from what people have: Debian's `docker-registry`, image layouts made by skopeo and Docker, another
-//! Portolan; and from what only a story's own server does: Harbor's answers, and a registry in the wrong hands.
+//! `portolan import` from real sources: Debian's `docker-registry`, image layouts made by skopeo and Docker, and
+//! another Portolan. A mock server plays Harbor and a malicious registry.
 
 mod as_job;
 mod harbor;
@@ -17,7 +17,7 @@ use tests::process::Finished;
 use tests::push;
 use tests::web::Web;
 
-/// Pushes an artifact about a manifest, as its type says; gives its bytes.
+/// Pushes a referrer of this type for a manifest, and returns its bytes.
 pub(crate) fn about(web: &Web, repository: &str, subject: &[u8], kind: &str) -> Vec<u8> {
     push::blob(web, repository, b"{}");
     push::blob(web, repository, kind.as_bytes());
@@ -37,7 +37,7 @@ fn secret(node: &TestNode, password: &str) -> String {
     path.display().to_string()
 }
 
-/// Runs an import; how it ended, and its outcome.
+/// Runs an import, and returns its exit code and outcome.
 #[track_caller]
 fn import(node: &TestNode, arguments: &[&str]) -> (Option<i32>, Value) {
     let finished: Finished = node.cli(&[&["import", "--output", "json"], arguments].concat());

@@ -1,4 +1,4 @@
-//! From a registry without any of Portolan's own ways: Debian's `docker-registry`, which knows no referrers.
+//! Imports from a registry without Portolan's extensions: Debian's `docker-registry`, which has no referrers API.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use tests::{process, push, wait};
 use super::{about, assert_whole, import, secret};
 use crate::proxy::upstream::{LOGIN, Upstream};
 
-/// Blobs that were pulled there.
+/// Counts the blobs that were pulled from it.
 fn pulled(upstream: &Upstream) -> u64 {
     let is_pull = |line: &&str| line.contains("\"GET /v2/") && line.contains("/blobs/sha256:");
     upstream.log().lines().filter(is_pull).count() as u64
 }
 
-/// Waits until so many were: a registry writes down what it did after it did it.
+/// Waits until `count` blobs were pulled, since a registry logs a request after serving it.
 #[track_caller]
 fn await_pulled(upstream: &Upstream, count: u64) {
     let what = format!("{count} blobs pulled");
@@ -76,7 +76,7 @@ fn a_registry_comes_over_as_it_is_and_later_only_what_is_new() {
     await_pulled(&upstream, fetched + 2);
     assert_whole(&here, "shop/till", "v3", &three.manifest);
 
-    // Elsewhere on the same node nothing is fetched twice; what belongs to an image comes with it.
+    // An import to another name on the same node fetches nothing twice. An image's attachments come with it.
     let (exit, moved) = run(&["--repository", "shop/*", "--tag", "v1", "--to", "mirror/eu"]);
     assert_eq!((exit, &moved["bytes"], pulled(&upstream)), (Some(0), &json!(0), fetched + 2), "{moved}");
     let tags = here.get("/v2/mirror/eu/shop/till/tags/list").expect(200).json();
@@ -101,7 +101,7 @@ fn an_image_that_is_not_whole_there_does_not_keep_the_others() {
     assert_whole(&node.admin(), "shop/till", "well", &well.manifest);
     node.admin().get("/v2/shop/till/manifests/broken").expect(404);
 
-    // Mended there, it comes with the same command, and nothing else does.
+    // After a repair at the source, the same command imports it and nothing else.
     push::blob(&there, "shop/till", &broken.layers[0]);
     let (exit, done) = import(&node, &["registry", &upstream.url()]);
     assert_eq!((exit, &done["blobs"]["sent"], &done["tags"]["here"]), (Some(0), &json!(1), &json!(1)), "{done}");

@@ -1,5 +1,4 @@
-//! A server of the story's own, for what no real registry does, or what only Harbor does: it answers each request as it is
-//! told. Owns its thread, which ends with it.
+//! A scripted server, for behaviour that no real registry or only Harbor has. Its thread ends with it.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -16,7 +15,7 @@ pub(super) struct Asked {
     pub(super) range: Option<u64>,
 }
 
-/// An answer; `cut`: the connection ends after so many bytes of the body.
+/// A response. With `cut`, the connection closes after that many bytes of the body.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Answer {
     pub(super) status: u16,
@@ -57,7 +56,7 @@ impl There {
                 if stop.load(Ordering::SeqCst) {
                     return;
                 }
-                // One that breaks off is the client's own doing.
+                // An aborted request is the client's doing.
                 let _ = stream.and_then(|stream| answer(stream, &noted, &play));
             }
         };

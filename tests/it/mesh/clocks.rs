@@ -8,7 +8,7 @@ use super::*;
 
 const DAY: i64 = 24 * 60 * 60;
 
-/// Waits until what was pushed at one site is at the other, under its tag.
+/// Pushes an image at one site, and waits until the other has its tag.
 fn pushed(at: &TestNode, by: &tests::web::Web, tag: &str, seen_at: &TestNode) {
     push::image(by, "library/app", tag, &format!("app {tag}"));
     wait::until(&format!("tag {tag}\n{}", at.log()), SOON, || {
@@ -37,7 +37,7 @@ fn a_machine_without_a_battery_clock_keeps_contact() {
     first.setup_mut().skew = 0;
     first.restart();
 
-    // The shop's clock stands where it was: days behind, as that of a box which was switched off, or in 1970.
+    // The shop's clock is days behind, as after being switched off, or in 1970.
     let now = std::time::SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as i64;
     for (skew, tag) in [(-40 * DAY, "away"), (-now + DAY, "1970")] {
         shop.kill9();

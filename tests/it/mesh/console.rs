@@ -1,5 +1,5 @@
-//! The console at a shop: a session that changes things through an authority, hints of what other sites do, and figures
-//! that outlast a restart.
+//! The console at a shop: a session that makes changes through an authority, hints about changes at other sites, and
+//! metrics that survive a restart.
 
 use serde_json::{Value, json};
 use tests::node::{PASSWORD, TestNode};
@@ -34,7 +34,7 @@ impl Browser {
         self.send("GET", path, &[], &Value::Null).expect(200).json()
     }
 
-    /// Does something, and waits until a hint with this topic or project has come of it.
+    /// Runs `of`, and waits for a hint with this topic or project.
     fn hears(&self, word: &str, of: impl FnOnce()) {
         let id = self.get("/mesh/changes")["id"].take();
         of();
@@ -72,7 +72,7 @@ fn a_session_at_a_shop_changes_things_through_an_authority() {
     let at_hub = Browser::at(&hub, "admin", PASSWORD);
     assert!(!at_hub.cookie.contains('~'), "an authority needs no password");
 
-    // Changes, deletes and requests for another site, each with the rights of its own person.
+    // Changes, deletes and requests for another site, each with the rights of its own user.
     ann.send("POST", "/projects", &[], &json!({ "project_name": "team" })).expect(201);
     assert_eq!(at_hub.get("/projects/team")["owner_name"], "ann");
     push::image(&hub.admin(), "library/app", "1", "app");

@@ -1,4 +1,4 @@
-//! What an invited site may delete by itself, and what it hands to an authority.
+//! The deletes that an invited site performs itself, and those that it forwards to an authority.
 
 use tests::node::TestNode;
 use tests::web::{Answer, Web};

@@ -20,7 +20,7 @@ fn who_trusts_the_mesh_pulls_from_its_sites_by_https() {
     assert!(printed.succeeded(), "{printed:?}");
     std::fs::write(&ca, printed.stdout()).unwrap();
 
-    // The grant says which names are the shop's; it wants one more.
+    // The grant lists the shop's names, and the shop configures one more.
     let token = invite(&first, "shop", &["--label", "https=shop.example.org"]);
     let mut joins = setup(Some(token));
     joins.config.insert_str(0, "[http]\nnames = \"registry.shop.example.org,bank.example\"\n\n");
@@ -57,7 +57,7 @@ fn who_trusts_the_mesh_pulls_from_its_sites_by_https() {
     assert!(labelled.succeeded(), "{labelled:?}");
     wait::until("the other name", SOON, || asks("bank.example").succeeded().then_some(()));
 
-    // Nobody is there who could vouch for it anew: it does so itself, with each start and whenever it is time.
+    // With no other site there to renew its certificate, it does so itself, at each start and when it is due.
     first.kill9();
     shop.kill9();
     shop.restart();

@@ -57,7 +57,7 @@ fn no_way_moves_or_deletes_an_immutable_tag_at_any_site() {
     pulls(&first, "library/app:v1", &release);
     assert_eq!(shop.web().get(&format!("/v2/{APP}/manifests/v1")).body, release.manifest);
 
-    // What stays possible: the same digest, other tags, and each further signature.
+    // Still allowed: the same digest, other tags, and each further signature.
     let (web, signature) = (first.admin(), format!("{}.sig", release.digest.replace(':', "-")));
     for (tag, seed) in [("v1", "release"), ("dev", "next"), (signature.as_str(), "one"), (signature.as_str(), "two")] {
         push::image(&web, APP, tag, seed);

@@ -1,4 +1,4 @@
-//! No planned step takes the last copy of an image, and images with too few copies are counted.
+//! No planned step removes the last copy of an image, and images with too few copies are counted.
 
 use serde_json::json;
 use tests::push::PushedImage;
@@ -30,7 +30,7 @@ fn is_in(hub: &TestNode, name: &str) -> bool {
     site(hub, name).is_some_and(|site| site["standing"] == "in")
 }
 
-/// Waits until the hub has counted so many images with no copy, of unknown fate, with one copy and with several.
+/// Waits until the hub's counts match: images with no copy, unknown copies, one copy and several.
 fn until_counted(hub: &TestNode, expected: [u64; 4]) {
     wait::until(&format!("the counts {expected:?}"), SOON, || {
         let counts = hub.admin().get("/api/v2.0/mesh/node/status").json()["copies"].clone();

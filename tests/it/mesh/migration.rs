@@ -1,4 +1,4 @@
-//! A node that had a life of its own joins a mesh, and brings along what it has.
+//! A node that ran on its own joins a mesh with its data.
 
 use serde_json::{Value, json};
 use tests::node::TestNode;
@@ -19,7 +19,7 @@ fn migration(node: &TestNode) -> Value {
     said(node, &["mesh", "migration"])
 }
 
-/// Whether an image comes whole: `/v2/` and its repository, and what names it.
+/// Whether an image can be pulled completely. `reference` is `/v2/REPOSITORY`, a space, and a tag or digest.
 fn pulls(web: &Web, reference: &str) -> bool {
     let manifest = web.get(&reference.replace(' ', "/manifests/"));
     let (repository, _) = reference.split_once(' ').unwrap();
@@ -57,7 +57,7 @@ fn an_authority_brings_along_all_it_has() {
     assert!(!refused.succeeded() && refused.everything().contains("--with-data"), "{refused:?}");
     join(&mut shop, &token);
 
-    // Nobody has the rights of somebody else of the same name, so one thing is left to a person.
+    // A user does not inherit the rights of another of the same name, so one item needs a manual decision.
     wait::until("all but that", SOON, || {
         let shown = migration(&shop);
         let is_here = |project: &Value| project["done"] == true;
@@ -115,7 +115,7 @@ fn what_a_site_may_not_make_waits_for_somebody_who_may() {
     push::image(&here, "till/app", "2", "of the till");
     shop.stop();
     join(&mut shop, &invite(&first, "shop", &[]));
-    // What the mesh has a place for is there by itself.
+    // Content that fits into the mesh is migrated automatically.
     wait::until("the image", SOON, || pulls(&first.admin(), "/v2/library/app 1").then_some(()));
     let waits = || {
         let shown = migration(&shop);
@@ -126,7 +126,7 @@ fn what_a_site_may_not_make_waits_for_somebody_who_may() {
     let why = wait::until("the project that waits", SOON, waits);
     assert!(why.contains("project create till"), "{why}");
     assert!(!has_project(&first, "till"));
-    // Private here, and there somebody else's, or everybody's: nothing is shown to anybody by itself.
+    // A project that is private here, but somebody else's or public in the mesh, is not exposed automatically.
     enrol(&first.admin(), "mallory");
     let mallory = first.web().signed_in("mallory", PILOT);
     made(&mallory, "/projects", &json!({ "project_name": "till", "metadata": { "public": "false" } }));
@@ -140,7 +140,7 @@ fn what_a_site_may_not_make_waits_for_somebody_who_may() {
     wait::until("the till", SOON, || pulls(&first.admin(), "/v2/till/app 2").then_some(()));
     wait::until("the end", SOON, || (migration(&shop)["pending"] == false).then_some(()));
     assert!(!shop.data().join("earlier/meta.redb").exists());
-    // What both had from the start is here whole, too.
+    // Content that both had from the start is complete here too.
     first.kill9();
     assert!(pulls(&shop.web(), "/v2/library/same 1"));
 }
@@ -175,7 +175,7 @@ fn a_project_made_at_two_sites_that_were_apart_is_one() {
         });
     }
     assert!(said(&second, &["conflicts", "list"]).to_string().contains("team/app:1"));
-    // Everybody could see it there: that wants somebody's word.
+    // It would be public in the mesh, which needs confirmation.
     let told = wait::until("the question", SOON, || {
         let told = first.cli(&["status"]).everything();
         told.contains("crew was made twice").then_some(told)

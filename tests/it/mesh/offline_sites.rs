@@ -1,4 +1,4 @@
-//! Sites that are offline: every view names the same ones, and no wait or figure takes them for fine.
+//! Offline sites: every view lists the same ones, and no wait or metric counts them as healthy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -110,7 +110,7 @@ fn an_offline_site_is_named_everywhere_and_passes_no_wait() {
         waits(&hub, arguments, code, end);
     }
 
-    // The last known figures and the last contact outlast a restart of the site that is asked.
+    // The last known figures and the last contact survive a restart of the queried site.
     wait::until("the stored contact", SOON, || hub.log().contains("a site is offline").then_some(()));
     let contact = site(&hub, "store-2").unwrap()["last_contact"].as_u64().unwrap();
     hub.stop();
@@ -131,7 +131,7 @@ fn an_offline_site_is_named_everywhere_and_passes_no_wait() {
     assert!(gauge(&metrics, "worst_lag_seconds")[""] > 0 && site(&hub, "store-2").unwrap()["lag"].as_u64() > Some(0));
     assert!(!hub.web().get("/metrics").text().contains("store-"));
 
-    // A site that is cut off says so, and names no site to a stranger.
+    // A site that is cut off reports it, and names no site to an anonymous client.
     hub.stop();
     let cut_off = "cut off from all other sites since 20";
     wait::until("the outage", SOON, || cli(&near, "status").stdout().contains(cut_off).then_some(()));

@@ -57,7 +57,7 @@ fn blob_at(bytes: &[u8]) -> String {
     format!("/v2/{APP}/blobs/{}", digest_of(bytes))
 }
 
-/// An answer without the numbers and times that each site gives out by itself.
+/// Strips the ids and times that each site assigns locally from a response.
 fn comparable(value: Value) -> Value {
     match value {
         Value::Object(mut fields) => {
@@ -76,7 +76,7 @@ fn a_connected_site_answers_like_the_site_that_has_the_images() {
     sparing.config.push_str("manifests = \"used\"\n");
     let shop = TestNode::with(sparing);
     let (there, here) = (hub.admin(), shop.admin());
-    // Each question gets an image of its own, which no earlier question has fetched.
+    // Each request gets its own image, which no earlier request has fetched.
     let [signed, layered, mounted, tagged, copied, deleted, child, _] =
         ["signed", "layered", "mounted", "tagged", "copied", "deleted", "child", "shown"].map(|tag| large(&there, tag));
     for image in [&signed, &copied, &deleted] {
@@ -122,7 +122,7 @@ fn a_connected_site_answers_like_the_site_that_has_the_images() {
     assert_eq!(counts(&shop)["blobs"], 0, "nothing was fetched so far");
     until_in_step(&hub, &shop);
 
-    // By fetching what is shown.
+    // These fetch the content that they return.
     for target in [
         format!("/v2/{APP}/referrers/{}?artifactType={SIGNATURE}", signed.digest),
         format!("{artifacts}/shown"),

@@ -1,4 +1,4 @@
-//! What the console shows of a mesh: its problems, its links, and what each site lacks.
+//! The console's overview of a mesh: problems, links, and each site's missing images.
 
 use serde_json::json;
 
@@ -29,7 +29,7 @@ fn until_links(node: &TestNode, count: usize, silent: &[&str]) -> Vec<Value> {
     })
 }
 
-/// What a site lacks, as `repository:tag state`, sorted.
+/// Returns a site's missing images as `repository:tag state`, sorted.
 fn lacks(node: &TestNode, site: &str) -> Vec<String> {
     let line = |image: &Value| format!("{}:{} {}", text(image, "repository"), text(image, "tag"), text(image, "state"));
     let answer = get(node, &format!("missing?site={site}"));

@@ -238,7 +238,7 @@ fn every_site_plans_and_explains_alike_also_without_the_manifests() {
     let last = matrix(page["next"].as_str().unwrap());
     assert_eq!((column(&last["images"], "tags"), &last["next"]), (json!([["v1"]]), &Value::Null));
 
-    // The second in rank stands in for a site that stays away.
+    // The second site in rank replaces one that stays offline.
     ask(&hq, "settings|set|replication_grace_seconds=1");
     north[usize::from(ranks[1] == 1)].stop();
     let second = usize::from(ranks[1] == 2);

@@ -1,4 +1,4 @@
-//! What is private stays so between sites: projects that share a name, and digests that somebody merely knows.
+//! Privacy between sites: projects that share a name, and digests that a client merely knows.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +42,7 @@ fn reads(description: &Value, project: &str, image: &PushedImage) -> BTreeSet<St
     reads
 }
 
-/// The reads that find the image, or that name it unasked.
+/// Returns the reads that find the image, or reveal a name of it that the request did not contain.
 fn showing(web: &Web, description: &Value, project: &str, image: &PushedImage) -> Vec<String> {
     let marks = ["secretplan", "secrettag", "secretlayer", &image.digest, &digest_of(&image.layers[0])];
     let shows = |read: &String| {

@@ -1,4 +1,4 @@
-//! Pruning on real nodes: bytes go only where another site has promised to keep them.
+//! Pruning on real nodes: bytes are deleted only if another site has promised to keep them.
 
 use serde_json::json;
 use tests::image::digest_of;

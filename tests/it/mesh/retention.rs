@@ -1,4 +1,4 @@
-//! Retention on real nodes: what a run deletes, what it never does, Harbor's form of the rules, and several sites.
+//! Retention on real nodes: deleted and protected images, Harbor's form of the rules, and several sites.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -28,14 +28,14 @@ pub(super) fn run(node: &TestNode) -> Value {
     run["totals"].clone()
 }
 
-/// Why the dry run keeps or deletes a tag, or a digest.
+/// Returns the reason for which the dry run keeps or deletes a tag or digest.
 pub(super) fn reason(preview: &Value, name: &str) -> String {
     let is_it = |it: &&Value| it["digest"] == name || it["tags"].as_array().unwrap().contains(&json!(name));
     let found = preview["verdicts"].as_array().unwrap().iter().find(is_it);
     found.unwrap_or_else(|| panic!("{name}: {preview}"))["reason"].as_str().unwrap().to_owned()
 }
 
-/// Asks without counting as a pull.
+/// Whether the node has an artifact. This does not count as a pull.
 fn has(node: &TestNode, digest: &str) -> bool {
     node.admin().get(&format!("/api/v2.0/projects/library/repositories/app/artifacts/{digest}")).status == 200
 }
@@ -232,7 +232,7 @@ fn pulls_at_any_site_count_and_sites_that_ran_apart_agree() {
     );
     shop.restart();
 
-    // Told not to wait, both sides run the rules. One of them also pushes a tag that the other deletes.
+    // With waiting turned off, both sides run the rules. One of them also pushes a tag that the other deletes.
     let name = ask(&first, "mesh status")["site"].as_str().unwrap().to_owned();
     retention(&first, "create used --tag used");
     ask(&first, &format!("project set library retention_without_sites=shop,{name}"));
@@ -266,7 +266,7 @@ fn a_schedule_runs_at_one_site() {
     assert!(runs.contains(&json!("SCHEDULE")) && runs.contains(&Value::Null), "{runs:?}");
 }
 
-/// Runs retention over so many images with one tag each, while a client pushes. Returns how long the run took.
+/// Runs retention over `images` images with one tag each, while a client pushes. Returns the run's duration.
 fn run_under_pushes(images: usize) -> Duration {
     let node = TestNode::plain();
     push::blob(&node.admin(), APP, b"{}");

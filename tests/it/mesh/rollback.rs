@@ -1,4 +1,4 @@
-//! A virtual machine goes back to a snapshot, and is pushed to before it meets another site.
+//! A virtual machine is reverted to a snapshot, and takes pushes before it syncs with another site.
 
 use std::fs;
 
@@ -34,7 +34,7 @@ fn a_push_after_a_rollback_conflicts_with_the_forgotten_push() {
     fs::remove_dir_all(&data).unwrap();
     process::output("cp", &["-a", &snapshot, &data]);
 
-    // In this order the new pushes get an earlier, the same and a later place than the forgotten ones.
+    // In this order the new pushes get an earlier, the same and a later position than the lost ones.
     machine.restart();
     let latest = ["c", "b", "a"].map(|tag| (tag, push_to(&machine, tag, "latest")));
     first.restart();

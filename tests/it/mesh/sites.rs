@@ -1,4 +1,4 @@
-//! How sites come and go, as an operator does it: by the command line, on real nodes.
+//! Adding and removing sites by the command line, on real nodes.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use tests::process::Finished;
 
 use super::*;
 
-/// A passphrase as long as one has to be.
+/// A passphrase that meets the minimum length.
 const PASSPHRASE: &str = "correct horse battery";
 
 fn fails(node: &TestNode, arguments: &[&str], why: &str) {
@@ -21,7 +21,7 @@ fn does(node: &TestNode, arguments: &[&str]) -> String {
     outcome.stdout()
 }
 
-/// Runs the program where no node is.
+/// Runs the program without a running node.
 fn alone(arguments: &[&str], data: &Path) -> Finished {
     let data = data.display().to_string();
     let arguments: Vec<String> = arguments.iter().copied().chain(["--data", &data]).map(String::from).collect();
@@ -54,7 +54,7 @@ fn sites_are_invited_from_a_file_all_or_none_and_leave_by_themselves() {
     wait::until("the shop", SOON, || is_in(&first, "shop-1").then_some(()));
     assert_eq!(site(&first, "shop-1").unwrap()["labels"]["tier"], "2");
 
-    // The way there, and who is there.
+    // Check the connection and the list of sites.
     let pinged = said(&shop, &["mesh", "ping", &own_name(&first)]);
     assert_eq!(pinged["microseconds"].as_array().unwrap().len(), 3, "{pinged}");
     assert!(pinged["path"] == "quic" || pinged["path"] == "tcp", "{pinged}");
@@ -62,19 +62,19 @@ fn sites_are_invited_from_a_file_all_or_none_and_leave_by_themselves() {
     let glance = does(&first, &["mesh", "status"]);
     assert!(glance.contains("2 sites, 2 online") && glance.contains("mesh root export"), "{glance}");
 
-    // What was not used can be taken back.
+    // An unused invitation can be withdrawn.
     does(&first, &["mesh", "withdraw", "hub"]);
     fails(&first, &["mesh", "withdraw", "hub"], "no invitation");
     assert_eq!(said(&first, &["mesh", "pending"])["invitations"], json!([]));
 
-    // The shop closes, and what it wrote stands.
+    // The shop leaves, and its records stay valid.
     does(&shop, &["project", "create", "of-shop"]);
     does(&shop, &["mesh", "leave", "--yes"]);
     wait::until("the farewell", SOON, || (site(&first, "shop-1")?["standing"] == "ended").then_some(()));
     assert!(has_project(&first, "of-shop"), "it was there before the shop went");
     assert!(shop.cli(&["status"]).succeeded(), "it goes on with what it has");
 
-    // One that was taken out from elsewhere is told by nobody, and has to leave all the same before it joins another mesh.
+    // A site that was removed remotely is not notified, and still has to leave before it joins another mesh.
     let kiosk = TestNode::with(setup(Some(invite(&first, "kiosk", &[]))));
     wait::until("the kiosk", SOON, || is_in(&first, "kiosk").then_some(()));
     does(&first, &["mesh", "retire", "kiosk", "--yes"]);
@@ -105,7 +105,7 @@ fn a_machine_that_asks_by_a_key_waits_for_its_approval() {
     assert_eq!(labels, json!({ "region": "road", "tier": "van" }));
     assert!(van.log().contains(&machine), "the machine shows what is to be approved");
 
-    // What happened stands in the audit log, and in the numbers.
+    // The events appear in the audit log and in the metrics.
     wait::until("the events", SOON, || {
         let log = first.admin().get("/api/v2.0/auditlog-exts?page_size=100").json();
         let told = |entry: &Value| entry["resource_type"] == "site" && entry["resource"] == "van-1";
@@ -160,7 +160,7 @@ fn the_root_key_is_kept_elsewhere_and_speaks_from_there() {
     assert!(says(&hub, "reinstate", &founder).contains("no longer suspended"));
     wait::until("the root's word", SOON, || first.cli(&["mesh", "invite", "shop"]).succeeded().then_some(()));
 
-    // The hub falls into other hands. Its equal can't judge it; the root does.
+    // The hub is compromised. Another authority can't revoke it, but the root can.
     fails(&first, &["mesh", "revoke", "hub", "--yes"], "root");
     assert!(says(&first, "revoke", "hub").contains("compromised"));
     wait::until("the verdict", SOON, || (site(&first, "hub")?["standing"] == "ended").then_some(()));
@@ -196,7 +196,7 @@ fn a_copy_of_a_machine_loses_nothing() {
         wait::until("what both said", SOON, || (tags(node, "library/app").len() == count).then_some(()));
     };
 
-    // As many words of each, at the same places. In turns: at once they would end each other's links.
+    // Both write as many records, at the same positions. They run in turns, or they would close each other's links.
     shop.restart();
     push::image(&shop.admin(), "library/app", "of-shop", "one");
     has(&hub, 2);

@@ -11,7 +11,7 @@ const PAGE: &str = include_str!("../../../docs/how-to/stolen-box.md");
 
 const HOUR: i64 = 60 * 60;
 
-/// Stands for the operator: names the node, confirms, and gives the passphrase.
+/// A shell function that plays the operator: it names the node, confirms, and gives the passphrase.
 const OPERATOR: &str = r#"portolan() {
     case "$3" in sign | export) set -- "$@" --passphrase-file passphrase ;; esac
     "$PROGRAM" "$@" --data "$DATA" --yes

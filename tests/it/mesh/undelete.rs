@@ -1,4 +1,4 @@
-//! Deletes and verdicts that are taken back, on real nodes, with the commands of `docs/how-to/undo-a-delete.md`.
+//! Undoing deletes and verdicts on real nodes, with the commands of `docs/how-to/undo-a-delete.md`.
 
 use serde_json::{Value, json};
 use tests::image::digest_of;

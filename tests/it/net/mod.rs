@@ -41,7 +41,7 @@ impl Site {
         Self::start(host, Some(invite(&by.node, name, more)), None)
     }
 
-    /// A site that takes up an invitation, and runs another program than this build's, if given.
+    /// Starts a site with an invitation, and with another program than this build's if one is given.
     fn start(host: Host, token: Option<String>, program: Option<PathBuf>) -> Self {
         Self::configured(host, token, program, "")
     }
@@ -60,14 +60,14 @@ impl Site {
         Self { name, node, host }
     }
 
-    /// An administrator of this site's own: people log in where their account was made.
+    /// Creates an administrator at this site, since users log in where their account was created.
     fn captain(&self) -> Web {
         let name = format!("captain-{}", self.name);
         let made = said(&self.node, &["user", "create", &name, "--generate", "--admin"]);
         self.node.web().signed_in(&name, made["password"].as_str().unwrap())
     }
 
-    /// Waits until it sees so many sites, itself among them, and is connected with one at least.
+    /// Waits until it sees `count` sites, including itself, and is connected to at least one.
     fn sees(&self, count: usize) {
         wait::until(&format!("{} to see {count} sites", self.name), SOON, || {
             let sites = said(&self.node, &["mesh", "sites"]);
@@ -85,7 +85,7 @@ impl Site {
         });
     }
 
-    /// How this site is connected with another: `quic`, `tcp`, or not.
+    /// Returns this site's transport to another: `quic`, `tcp`, or null.
     fn path_to(&self, other: &Self) -> Value {
         crate::mesh::site(&self.node, &other.name).map(|site| site["path"].clone()).unwrap_or_default()
     }
@@ -108,13 +108,13 @@ impl Site {
         let manifest = get(format!("/v2/{repository}/manifests/{reference}"), |status| status == 200);
         for layer in manifest.json()["layers"].as_array().unwrap() {
             let blob = layer["digest"].as_str().unwrap();
-            // Sites that have just risen may be asked again in a moment, as the answer then says.
+            // A site that has just started may ask for a retry.
             let whole = get(format!("/v2/{repository}/blobs/{blob}"), |status| status != 503);
             assert_eq!(digest_of(&whole.expect(200).body), blob);
         }
     }
 
-    /// How many records it holds, and what they are.
+    /// Returns the number and the fingerprint of its records.
     fn records(&self) -> (u64, String) {
         let mesh = said(&self.node, &["mesh", "status"]);
         (mesh["records"].as_u64().unwrap(), mesh["fingerprint"].as_str().unwrap().to_owned())
@@ -155,7 +155,7 @@ fn two_sites_are_one_mesh_over_a_bad_line() {
     });
 }
 
-/// Nobody can dial either of them: a third that both know has them dial each other at the same moment.
+/// Neither can be dialled, so a third site that both know has them dial each other at the same moment.
 #[test]
 fn two_sites_behind_nats_speak_with_each_other() {
     if !tests::net::present() {
@@ -169,7 +169,7 @@ fn two_sites_behind_nats_speak_with_each_other() {
     wait::until("the same from the other side", SOON, || (till.path_to(&shop) == "quic").then_some(()));
 }
 
-/// A link by TCP is a makeshift.
+/// A TCP link is only a fallback.
 #[test]
 fn a_site_goes_back_to_quic_when_udp_is_let_through() {
     if !tests::net::present() {

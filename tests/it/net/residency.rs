@@ -86,7 +86,7 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
     outside.send("GET", search, &[("Portolan-Site", "paris")], b"").expect(403);
     assert!(!outside.get(search).text().contains(APP));
 
-    // The giving sites refuse too: asked all the same, they do not even admit to having it.
+    // The sending sites refuse too: when queried anyway, they do not even admit to having it.
     assert_eq!(run(&far.node, "mesh image library/eu-app:1")["complete"], json!([]));
     assert_eq!(run(&paris.node, "mesh image library/eu-app:1")["complete"], json!(["lyon", "paris"]));
 
@@ -122,7 +122,7 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
     let is_complaint = |line: &str| line.contains("WARN") && line.contains("eu-") && !line.contains("prefetch");
     assert!(!far.node.log().lines().any(is_complaint), "{}", far.node.log());
 
-    // What it had before stays until a site in the region has it.
+    // Its earlier copy stays until a site in the region has one.
     run(&far.node, "policy edit eu-only --prune true");
     assert!(prune(&far.node)["too_few_copies"].as_u64() > Some(0) || stores(&lyon.node, &before.layers[0]));
     pull(&paris.node, APP, &before);

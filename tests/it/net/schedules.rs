@@ -1,7 +1,8 @@
-//! Eight sites through seeded schedules: walls, dead lines, kills, restarts, pauses, wrong clocks, and people who go on pushing.
+//! Eight sites run seeded schedules of partitions, dead lines, kills, restarts, pauses and wrong clocks, while users
+//! keep pushing.
 //!
-//! `PORTOLAN_SCHEDULES` asks for more of them than the few of each run, `PORTOLAN_SCHEDULE` for another first seed. The
-//! seed decides what happens and after what pause; how far the sites are with it then, the machine does.
+//! `PORTOLAN_SCHEDULES` sets the number of schedules, and `PORTOLAN_SCHEDULE` the first seed. The seed determines the
+//! events and the pauses between them. The sites' progress in a pause depends on the machine.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -17,13 +18,13 @@ use crate::mesh::{SOON, tags};
 
 const SITES: usize = 8;
 
-/// What happens in a schedule.
+/// The number of steps in a schedule.
 const STEPS: usize = 24;
 
 /// Longest pause between two steps.
 const PAUSE: Duration = Duration::from_millis(800);
 
-/// Most seconds a clock is put wrong by, either way.
+/// The largest clock error in seconds, in either direction.
 const WRONG: usize = 20;
 
 const REPOSITORY: &str = "library/app";
@@ -32,13 +33,13 @@ fn asked(name: &str, usual: u64) -> u64 {
     env::var(name).ok().map_or(usual, |text| text.parse().unwrap())
 }
 
-/// A mesh, who pushes where, and what was acknowledged.
+/// A mesh with its clients and the acknowledged pushes.
 struct Fleet {
     network: Network,
     sites: Vec<(Site, Web)>,
     down: BTreeSet<usize>,
     paused: BTreeSet<usize>,
-    /// Which site said yes to which digest.
+    /// Each acknowledged digest, with its site.
     pushed: Vec<(usize, String)>,
     tags: BTreeSet<String>,
 }
@@ -89,7 +90,7 @@ impl Fleet {
         }
     }
 
-    /// Somebody pushes: now and then what others push as well, elsewhere and under the same name.
+    /// Pushes an image, sometimes under a tag that is also pushed at other sites.
     fn push(&mut self, at: usize, draw: &mut SeededRandom) {
         if self.down.contains(&at) || self.paused.contains(&at) {
             return;
@@ -115,7 +116,7 @@ impl Fleet {
         node.restart();
     }
 
-    /// Every fault ends: whoever is down rises, and whoever's clock is wrong starts again with a right one.
+    /// Heals every fault: stopped sites restart, and so do sites with a wrong clock, with a correct one.
     fn mend(&mut self) {
         self.network.join();
         for at in std::mem::take(&mut self.paused) {
@@ -133,7 +134,7 @@ impl Fleet {
         }
     }
 
-    /// All sites hold the same, show the same, and have what they said yes to.
+    /// Checks that all sites have the same records and tags, and every acknowledged image.
     fn is_whole(&self) {
         agree(&self.all());
         let wanted: Vec<String> = self.tags.iter().cloned().collect();
@@ -141,7 +142,7 @@ impl Fleet {
             // The records are here; their rows follow at once.
             wait::until("all tags", SOON, || (tags(&site.node, REPOSITORY) == wanted).then_some(()));
         }
-        // Where it was pushed, and where it has to come from another site.
+        // Pull at the site of the push, and at one that has to fetch it.
         for (at, digest) in &self.pushed {
             self.sites[*at].0.serves(REPOSITORY, digest);
             self.sites[(at + 1) % SITES].0.serves(REPOSITORY, digest);
@@ -163,7 +164,7 @@ fn eight_sites_come_to_hold_the_same_whatever_happened() {
         println!("schedule {seed}");
         for _ in 0..STEPS {
             fleet.step(&mut draw);
-            // Time is part of the schedule: it decides who notices what before the next thing happens.
+            // Timing is part of the schedule: it decides what each site notices before the next event.
             let _ = wait::within(draw.up_to(PAUSE), || None::<()>);
         }
         fleet.mend();

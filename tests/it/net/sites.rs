@@ -1,4 +1,4 @@
-//! The main job: three sites, one behind a NAT, one whose UDP is dropped on its way.
+//! The main use case: three sites, one behind a NAT and one whose UDP is dropped.
 
 use serde_json::json;
 use tests::clients::crane::{self, Crane};
@@ -56,7 +56,7 @@ fn an_image_is_pulled_while_the_site_it_came_from_is_cut_off() {
     for site in [shop, plant] {
         wait::until("the manifest", SOON, || (site.node.web().get(&manifest).status == 200).then_some(()));
     }
-    // Whoever pulls there has all of it there.
+    // A pull there stores the whole image there.
     Crane::at(&plant.node.registry()).validate(name);
     plant.node.await_kept();
     let waited = harbour.node.cli(&["wait", name, "--sites", "2", "--timeout", "60s"]);
@@ -71,7 +71,7 @@ fn an_image_is_pulled_while_the_site_it_came_from_is_cut_off() {
     assert!(docker.save(name).exists());
 }
 
-/// What both sides of a partition said is there afterwards, and where they disagree people are told.
+/// The writes of both sides of a partition survive, and conflicts are reported.
 #[test]
 fn sites_that_were_apart_come_to_one_state_and_show_the_conflict() {
     if !present() {
@@ -92,7 +92,7 @@ fn sites_that_were_apart_come_to_one_state_and_show_the_conflict() {
     let other = push::image(&there, "library/app", "2", "as the shop has it").digest;
     push::image(&there, "library/app", "shop", "of the shop");
     plant.has_tags("library/app", &["1", "2", "shop"]);
-    // So long that connections end: what is said after that finds its way by reconciliation.
+    // Wait until the connections close, so that later records spread by reconciliation.
     harbour.is_alone();
 
     network.join();
@@ -107,7 +107,7 @@ fn sites_that_were_apart_come_to_one_state_and_show_the_conflict() {
     assert!(sides.contains(&one) && sides.contains(&other), "both are named: {sides}");
 }
 
-/// People and programs log in at each site, also when it is cut off from all others: by HTTP, and with a real engine.
+/// Users and robots log in at each site, also when it is cut off from all others: by HTTP, and with a real engine.
 #[test]
 fn people_and_robots_log_in_everywhere_and_offline() {
     if !present() || !tools::present(&dockerd::PROGRAMS) {
@@ -135,7 +135,7 @@ fn people_and_robots_log_in_everywhere_and_offline() {
     engine.docker(&registry).login("ann", PILOT).expect_success();
 }
 
-/// A site that fell into other hands is out at all that can be reached, wherever it stands.
+/// A compromised site is rejected by all reachable sites, wherever it is in the network.
 #[test]
 fn a_revoked_site_is_out() {
     if !present() {
@@ -166,7 +166,7 @@ fn a_revoked_site_is_out() {
     agree(&[harbour, shop]);
     assert_eq!(crate::mesh::tags(&harbour.node, "library/app"), ["1"]);
     assert_eq!(crate::mesh::tags(&plant.node, "library/app"), ["evil"]);
-    // What it had pushed before stands: who ended it vouches for that.
+    // Its earlier pushes stay valid, because the revoking authority endorses them.
     for site in [harbour, shop] {
         assert_eq!(crate::mesh::tags(&site.node, "library/work"), ["1"]);
         site.serves("library/work", "1");

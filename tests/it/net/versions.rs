@@ -61,7 +61,7 @@ fn has_level(site: &Site, level: u64, held_back_by: &[&str]) {
     });
 }
 
-/// Nothing is built here: the binary of the version before is given.
+/// Returns the binary of the previous version, which has to be provided.
 fn previous() -> PathBuf {
     env::var_os("PORTOLAN_PREVIOUS").expect("PORTOLAN_PREVIOUS names a binary").into()
 }

@@ -1,4 +1,4 @@
-//! A client of Harbor sets up the provider with `oidc_*`, and a person uses a CLI secret.
+//! A client of Harbor sets up the provider with `oidc_*`, and a user logs in with a CLI secret.
 
 use serde_json::json;
 use tests::node::TestNode;
@@ -24,7 +24,7 @@ fn harbors_settings_groups_and_cli_secret_work_with_a_provider() {
     assert!(ping(provider.issuer(), true).expect(400).text().contains("certificate"));
     ping(format!("{}/other", provider.issuer()), false).expect(400);
 
-    // What Terraform's `harbor_config_auth` sends has to read back as it was sent.
+    // The settings that Terraform's `harbor_config_auth` sends must read back unchanged.
     let mut settings = json!({
         "auth_mode": "oidc_auth", "oidc_name": "Corp SSO", "oidc_endpoint": provider.issuer(), "oidc_client_id": "portolan",
         "oidc_scope": "openid,profile,email,groups", "oidc_verify_cert": false, "oidc_auto_onboard": true,

@@ -1,4 +1,4 @@
-//! An access key does no more than it was made for, and ends with its time, its deletion and its person.
+//! An access key grants only its stated rights, and ends when it expires, when it is deleted, or with its user.
 
 use serde_json::{Value, json};
 use tests::node::TestNode;
@@ -47,7 +47,7 @@ fn a_key_is_named_narrowed_expiring_and_ends_with_its_person() {
     assert!(with(&usual).get("/api/v2.0/projects/team").expect(401).text().contains("for registry clients"));
     assert!(!with(&usual).get("/api/v2.0/search?q=team").text().contains("team/app"));
 
-    // No key makes a key, a session or a password, and nobody makes another person's key.
+    // A key can't create a key, a session or a password, and nobody can create another user's key.
     let api = create(json!({ "name": "api", "access": "api" }));
     with(&api).get("/api/v2.0/projects/team").expect(200);
     for stranger in [with(&api), admin.clone(), node.web().signed_in("ben", PILOT)] {

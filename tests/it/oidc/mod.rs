@@ -1,4 +1,5 @@
-//! People of `OpenID` Connect providers, their access keys, and the tokens of workloads, against the real `oidc-provider`.
+//! Users of `OpenID` Connect providers, their access keys, and the tokens of workloads, against the real
+//! `oidc-provider`.
 
 mod dex;
 mod harbor;
@@ -57,7 +58,7 @@ fn map_developers(node: &TestNode) {
     made(&node.admin(), "/projects/team/members", &json!({ "role_id": 2, "member_group": { "id": group } }));
 }
 
-/// The browser of a person who has logged in at a node, and their account.
+/// Logs a user in at a node, and returns the browser and the account.
 #[track_caller]
 fn logged_in(node: &TestNode, provider: &TestProvider, id: &str) -> (Browser, Value) {
     let mut browser = Browser::new(&provider.root(), id, "any");

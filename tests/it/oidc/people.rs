@@ -1,4 +1,4 @@
-//! People log in at one node, in a browser and on the command line, while their provider changes and fails.
+//! Users log in at one node, in a browser and on the command line, while their provider changes and fails.
 
 use std::fs;
 
@@ -22,7 +22,7 @@ fn start() -> (TestNode, TestProvider, String) {
     (node, provider, path)
 }
 
-/// What the page says after a log-in of ada that fails with this status. It leaves no session.
+/// Returns the page after a log-in of ada that fails with this status and leaves no session.
 #[track_caller]
 fn refusal(node: &TestNode, provider: &TestProvider, status: u16) -> String {
     let mut browser = Browser::new(&provider.root(), "u1", "any");
@@ -69,7 +69,8 @@ fn groups_and_a_refusal_follow_the_provider_without_a_log_in() {
     assert!(!pulls_with(&node, &issued));
     current(&mut browser, &node).expect(401);
 
-    // The id names the person: under a new name she has her account and keys, and her old name gives a stranger nothing.
+    // The id identifies the user: after a rename she keeps her account and keys, and her old name gives a stranger
+    // nothing.
     provider.person("u2", "ada", &[]);
     provider.person("u1", "lovelace", &["devs"]);
     assert_ne!(logged_in(&node, &provider, "u2").1["user_id"], ada["user_id"]);
@@ -118,7 +119,7 @@ fn a_log_in_survives_new_keys_and_wrong_clocks_but_no_wrong_token_or_certificate
         assert!(refusal(&node, &provider, 403).contains(why), "{why}");
     }
 
-    // The provider's answer counts only in the browser that asked, only from that provider, and only once.
+    // The provider's response is valid only in the requesting browser, only from that provider, and only once.
     provider.set("id_token", Value::Null);
     let [mut own, mut other] = ["u1", "u2"].map(|id| Browser::new(&provider.root(), id, "any"));
     let answer = |browser: &mut Browser| {
@@ -134,7 +135,7 @@ fn a_log_in_survives_new_keys_and_wrong_clocks_but_no_wrong_token_or_certificate
     own.get(&callback).expect(302);
     own.get(&callback).expect(403);
 
-    // Entra ID leaves out groups that are too many.
+    // Entra ID omits the groups when there are too many.
     provider.set("people", json!({ "u1": { "preferred_username": "ada" } }));
     provider.set("id_token", json!({ "_claim_names": { "groups": "src1" } }));
     assert!(own.log_in(&base, "corp").expect(200).text().contains("you are in too many"));

@@ -1,4 +1,4 @@
-//! Three sites: a person logs in at one shop, and their key and a pod's token work at another that is cut off.
+//! Three sites: a user logs in at one shop, and their key and a pod's token work at another that is cut off.
 
 use std::time::Duration;
 

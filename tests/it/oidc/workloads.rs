@@ -24,7 +24,7 @@ fn a_token_logs_in_as_its_robot_only_with_the_issuers_key_our_audience_and_the_e
     open_team(&node);
     trust_cluster(&node, &issuer);
 
-    // A kubelet asks the credential provider, and shows its answer to the registry.
+    // A kubelet calls the credential provider, and presents the result to the registry.
     let pod = issuer.mint(&pod_claims("till"));
     let request = json!({
         "apiVersion": "credentialprovider.kubelet.k8s.io/v1", "kind": "CredentialProviderRequest",

@@ -106,7 +106,7 @@ impl Distribution {
         Some(Self { _daemon: daemon, _door: door, folder, url, realm, web })
     }
 
-    /// How many requests with this method and status had all these words in their line of the access log.
+    /// Counts the requests with this method and status whose line in the access log has all these words.
     pub(super) fn served(&self, method: &str, words: &[&str], status: u16) -> usize {
         let log = fs::read_to_string(self.folder.path().join("front.log")).unwrap();
         let (begins, ends) = (format!("\"{method} /v2/"), format!("HTTP/1.1\" {status} "));

@@ -1,5 +1,5 @@
-//! A registry in memory that a story gives the habits of a hosted one. It is an HTTP proxy too, and answers for any host
-//! in a tunnel. It owns its threads.
+//! An in-memory registry to which a test adds the quirks of a hosted one. It is an HTTP proxy too, and responds for any
+//! host in a tunnel. It owns its threads.
 
 #![expect(clippy::disallowed_methods, reason = "a server of the test runs on threads beside it")]
 

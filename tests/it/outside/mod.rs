@@ -87,7 +87,7 @@ impl Release {
     }
 }
 
-/// Waits for the end of an execution, which must have this status. Gives it, and the logs of its tasks.
+/// Waits for the end of an execution, which must have this status. Returns it and the logs of its tasks.
 #[track_caller]
 fn ends(node: &TestNode, id: &Value, status: &str) -> (Value, String) {
     let (admin, path) = (node.admin(), format!("/replication/executions/{id}"));

@@ -1,4 +1,4 @@
-//! What a rule may do and what it must leave alone: override, labels, denials, quotas, rights, speed and schedules.
+//! The effects and limits of a rule: override, labels, denials, quotas, rights, speed and schedules.
 
 use super::*;
 use crate::harbor::kit::{api, robot};
@@ -50,7 +50,8 @@ fn a_rule_keeps_to_its_options_and_to_the_guards_of_the_registry() {
     run(&node, "in", "Succeed");
     assert_eq!(admin.get("/v2/back/app/tags/list").json()["tags"], json!(["v2"]));
 
-    // A speed of 1 KiB a second keeps an execution running, so that it can be refused a sibling, and stopped.
+    // A speed of 1 KiB a second keeps an execution running, so that a second one is rejected and this one can be
+    // stopped.
     Release::push(&far, "shop/large", "v1", &layer("large", 1 << 20));
     replication(&node, "create slow --from there --repositories shop/large --namespace back --speed 1 --one-at-a-time");
     let id = replication(&node, "run slow")["id"].clone();
@@ -96,7 +97,7 @@ fn a_rule_keeps_to_its_options_and_to_the_guards_of_the_registry() {
     api(&seeing, "POST", "/replication/policies", &json!({"name": "theirs", "from": "there"})).expect(403);
     api(&blind, "POST", "/replication/executions", &json!({"policy_id": shown["id"]})).expect(403);
 
-    // Nor does one that may edit upstreams lead a rule to another host.
+    // Nor can a robot that may edit upstreams redirect a rule to another host.
     let (editor, place) = (robot(&admin, "editor", &[("/", "registry:update")]), format!("/registries/{upstream}"));
     api(&editor, "PUT", &place, &json!({"url": "https://registry.example"})).expect(403);
     api(&admin, "PUT", &place, &json!({"description": "ours"})).expect(200);

@@ -6,11 +6,11 @@ use super::*;
 
 /// Two thirds of it are a little more than one chunk.
 const LARGE: u64 = 16 << 20;
-/// What requests, tokens and manifests add to the blobs, with what was on its way when the line was cut.
+/// The overhead of requests, tokens and manifests, plus the bytes in flight when the line was cut.
 const OVERHEAD: u64 = 2 << 20;
 
-/// Starts a rule, cuts the line two thirds through the large layer, kills the node and lets it go on. Gives the bytes on
-/// the line and the log.
+/// Starts a rule, cuts the line two thirds through the large layer, kills the node and lets it resume. Returns the
+/// bytes on the line and the log.
 fn run_with_a_crash(node: &mut TestNode, rule: &str, line: &Line) -> (u64, String) {
     let before = line.bytes();
     line.cut_after(LARGE * 2 / 3);
@@ -57,7 +57,7 @@ fn images_go_to_docker_registry_and_come_back_whole_and_nothing_is_sent_twice() 
     assert_eq!(there.served("PUT", &[], 201), writes);
     assert_eq!(there.web.get("/v2/_catalog").json()["repositories"], json!(["copy/app", "copy/deep/till"]));
     assert!(!there.web.get("/v2/copy/app/tags/list").text().contains("v3-rc"));
-    // Webhooks hear of each repository that was copied, and not of the run that found nothing to do.
+    // Webhooks get an event for each copied repository, and none for the run that found nothing to do.
     let events = wait::until("the events", SOON, || {
         let events = read(&node.admin(), "/mesh/event-log?type=replication")["events"].take();
         (events.as_array()?.len() >= 2).then_some(events)

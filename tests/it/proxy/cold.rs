@@ -1,4 +1,4 @@
-//! Layers that are not here yet.
+//! Pulls of layers that are not cached yet.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -13,7 +13,7 @@ use crate::mesh::{SOON, invite, setup};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Reads the head of a request or an answer; gives its first line and the reader of the rest.
+/// Reads the head of a request or response. Returns its first line and a reader of the rest.
 fn head(stream: &TcpStream) -> (String, BufReader<&TcpStream>) {
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let mut reader = BufReader::new(stream);

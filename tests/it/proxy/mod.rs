@@ -1,4 +1,4 @@
-//! Projects that stand for another registry, against real ones: Debian's `docker-registry`, and another Portolan.
+//! Proxy cache projects, against real upstreams: Debian's `docker-registry`, and another Portolan.
 
 mod cold;
 mod origins;
@@ -15,7 +15,7 @@ use tests::web::Web;
 
 use upstream::{LOGIN, Upstream};
 
-/// Bytes that can't be packed, the same for the same seed.
+/// Returns incompressible bytes, the same for the same seed.
 fn noise(len: usize, seed: u64) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut next = || {
@@ -27,7 +27,7 @@ fn noise(len: usize, seed: u64) -> Vec<u8> {
     (0..len.div_ceil(8)).flat_map(|_| next()).take(len).collect()
 }
 
-/// A node with a public project `hub` that stands for a registry at `url`.
+/// A node with a public project `hub` that proxies the registry at `url`.
 struct Edge {
     node: TestNode,
 }
@@ -59,12 +59,12 @@ impl Edge {
         self.node.cli(arguments).expect_success().stdout()
     }
 
-    /// Anyone.
+    /// An anonymous client.
     fn web(&self) -> Web {
         self.node.web()
     }
 
-    /// Pulls as a client does that has nothing: the manifest, then all it names. Gives back what the tag named.
+    /// Pulls like a client with an empty cache: the manifest, then all it names. Returns the manifest's digest.
     #[track_caller]
     fn pull(&self, repository: &str, reference: &str) -> String {
         let web = self.web();
@@ -78,7 +78,7 @@ impl Edge {
             let blob = web.get(&format!("/v2/{repository}/blobs/{part}")).expect(200);
             assert_eq!(tests::image::digest_of(&blob.body), part);
         }
-        // Who pulls has it before it is durable here.
+        // The client has the image before it is durable here.
         self.node.await_kept();
         digest
     }

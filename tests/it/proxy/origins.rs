@@ -37,7 +37,7 @@ fn a_site_tells_where_each_part_came_from_and_why() {
     until_administered(&shop.node);
     wait::until("the tag", SOON, || (tags(&shop.node, "library/app") == ["1"]).then_some(()));
 
-    // A look brings the manifest, the configuration and the document that is opened, and no other layer.
+    // Viewing an image fetches the manifest, the configuration and the opened document, and no other layer.
     let image = format!("{API}/projects/library/repositories/app/artifacts/1");
     assert_eq!(shop.web().get(&format!("{image}/documents/{}", digest_of(&sbom))).expect(200).body, sbom);
     let came = transfer(&shop.node, &digest_of(&sbom));
@@ -66,7 +66,7 @@ fn a_site_tells_where_each_part_came_from_and_why() {
     let elsewhere = library["quota_used"].as_u64().unwrap() - library["stored"].as_u64().unwrap();
     assert_eq!(elsewhere, layer.len() as u64, "{library}");
 
-    // Cut off, the shop still shows the image, and tells who did not answer.
+    // Cut off, the shop still shows the image, and reports the sources that did not respond.
     hub.kill9();
     far.kill9();
     shop.web().get(&format!("{image}/contents")).expect(200);

@@ -1,4 +1,4 @@
-//! An upstream that is gone breaks no pull of what is here.
+//! An upstream outage breaks no pull of cached content.
 
 use tests::push;
 
@@ -68,7 +68,7 @@ fn a_download_that_a_crash_cut_goes_on_where_it_was() {
     push::manifest(&upstream.web(), "library/big", "v1", &manifest).expect(201);
     // 4 MiB a second, so that there is a middle.
     let mut edge = Edge::of(&upstream, &["proxy_speed_kb=33554"]);
-    // What the caches hold is written down now and then: it just was.
+    // The caches' state is saved periodically. Start right after a save.
     push::image(&upstream.web(), "library/small", "v1", "small");
     edge.pull("hub/library/small", "v1");
     let caches = edge.node.data().join("caches");
@@ -97,6 +97,6 @@ fn a_download_that_a_crash_cut_goes_on_where_it_was() {
     tests::wait::until("word of the rest, asked for by range", std::time::Duration::from_secs(60), || {
         upstream.log().contains(&format!("GET {path} HTTP/1.1\" 206 ")).then_some(())
     });
-    // Nobody asked for all of it again.
+    // The whole layer was not fetched again.
     upstream.has_given(&path, 1);
 }

@@ -1,4 +1,4 @@
-//! What is pulled crosses the uplink once, and is what the upstream has.
+//! Pulled content crosses the uplink once, and matches the upstream's.
 
 use serde_json::json;
 use tests::{push, wait};
@@ -108,7 +108,7 @@ fn a_cache_keeps_within_its_bytes_and_what_was_pushed_stays() {
     for tag in ["v3", "v2", "v1"] {
         edge.pull("hub/library/app", tag);
     }
-    // It was wanted least and came anew.
+    // It was the least used, so it was evicted and fetched again.
     upstream.has_given(&blob(3), 2);
     // It is pinned.
     upstream.has_given(&blob(2), 1);

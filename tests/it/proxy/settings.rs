@@ -1,4 +1,4 @@
-//! What follows when an upstream or a project is changed, and what commands say then.
+//! The effects of changing an upstream or a project, and the output of commands then.
 
 use serde_json::json;
 use tests::node::{Setup, TestNode};

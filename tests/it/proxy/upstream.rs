@@ -1,5 +1,4 @@
-//! Debian's `docker-registry` as an upstream: a real one, that writes down what it was asked for. Owns its process and its
-//! folder.
+//! Debian's `docker-registry` as a real upstream that logs its requests. Owns its process and its folder.
 
 use std::fs;
 use std::time::Duration;
@@ -9,17 +8,17 @@ use tests::process::{Daemon, Signal};
 use tests::web::Web;
 use tests::{port, tools};
 
-/// Who may pull there, when somebody has to log in.
+/// The login for a registry that requires one.
 pub(crate) const LOGIN: (&str, &str) = ("deck", "Quay-Side-4711");
-/// The same as the registry keeps it: bcrypt, at the least cost there is.
+/// The same as an htpasswd entry: bcrypt at the lowest cost.
 const HTPASSWD: &str = "deck:$2b$04$abcdefghijklmnopqrstuupLrVfq/1ZflgHtGPqvUCy/EaLLB0hTu\n";
 const PROGRAM: &str = "docker-registry";
-/// From start to answering, on two busy cores.
+/// The start-up timeout, for two busy cores.
 const READY: Duration = Duration::from_secs(60);
 
 /// A running registry.
 pub(crate) struct Upstream {
-    /// `None` while it is away.
+    /// `None` while it is down.
     daemon: Option<Daemon>,
     folder: TempDir,
     port: u16,
@@ -68,14 +67,14 @@ impl Upstream {
         if self.login { web.signed_in(LOGIN.0, LOGIN.1) } else { web }
     }
 
-    /// The uplink is cut: nobody answers at its address.
+    /// Kills the registry, as if the uplink were cut.
     pub(crate) fn go_away(&mut self) {
         let mut daemon = self.daemon.take().expect("it runs");
         daemon.signal(Signal::Kill);
         daemon.await_end(READY);
     }
 
-    /// It answers again, with all it had.
+    /// Starts it again with its data.
     pub(crate) fn come_back(&mut self) {
         let config = self.folder.path().join("config.yml").display().to_string();
         let log = self.folder.path().join("log");
@@ -87,12 +86,12 @@ impl Upstream {
         self.daemon = Some(daemon);
     }
 
-    /// All it wrote down.
+    /// Returns its log.
     pub(crate) fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.folder.path().join("log")).unwrap_or_default()).into_owned()
     }
 
-    /// Checks how often it was asked for something and gave it, once: it writes its log after the last byte has left.
+    /// Asserts how often it served a path. Waits first, since it logs a request after sending the last byte.
     #[track_caller]
     pub(crate) fn has_given(&self, path: &str, count: usize) {
         let limit = Duration::from_secs(60);
@@ -100,7 +99,7 @@ impl Upstream {
         assert_eq!(self.gave("GET", path), count, "{path}");
     }
 
-    /// How often it was asked for something by this method, and gave it, as far as its log says by now.
+    /// Counts the successful requests with this method and path in its log so far.
     pub(crate) fn gave(&self, method: &str, path: &str) -> usize {
         self.log().matches(&format!("\"{method} {path} HTTP/1.1\" 200 ")).count()
     }

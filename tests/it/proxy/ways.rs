@@ -1,4 +1,5 @@
-//! The ways into the cache: by the project's name, by `ns`, by the listener for mirrors. None leads to what is this node's own.
+//! The ways into the cache: by the project's name, by `ns`, and by the listener for mirrors. None reaches the node's
+//! local content.
 
 use tests::node::{self, PASSWORD, Setup};
 use tests::web::Web;

@@ -1,4 +1,4 @@
-//! Verdicts held against `trivy image` itself, after the scan and after a match of the SBOM.
+//! Verdicts compared with `trivy image` itself, after the scan and after a match of the SBOM.
 
 use std::collections::BTreeSet;
 use std::path::Path;

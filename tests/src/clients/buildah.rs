@@ -50,7 +50,7 @@ impl Buildah {
         self.client.ok(&["commit", "--rm", &container, image]);
     }
 
-    /// Pushes an image of the store; gives the digest of the manifest that went out.
+    /// Pushes an image of the store, and returns the digest of the pushed manifest.
     #[track_caller]
     pub fn push(&self, image: &str, name: &str) -> String {
         let digest_file = self.client.file("digest");

@@ -6,7 +6,7 @@ use crate::{node::Registry, process::Finished};
 /// The program's name.
 pub const PROGRAM: &str = "cosign";
 
-/// How a signature is kept beside what it signs.
+/// The storage form of a signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Attachment {
     /// A sigstore bundle as an OCI referrer, cosign 3's way.
@@ -41,7 +41,7 @@ impl Cosign {
         self.client.ok(&["login", &self.registry.host, "-u", user, "-p", password]);
     }
 
-    /// Signs what a digest reference (`repo@sha256:…`) names.
+    /// Signs a digest reference (`repo@sha256:…`).
     #[track_caller]
     pub fn sign(&self, name: &str, attachment: Attachment) {
         let bundle = format!("--new-bundle-format={}", attachment == Attachment::Referrer);
@@ -51,13 +51,13 @@ impl Cosign {
         self.remote(&arguments, name).expect_success();
     }
 
-    /// Verifies the signatures of what a reference names with this key; success not required.
+    /// Verifies the signatures of a reference with this key. Success is not required.
     pub fn verify(&self, name: &str, attachment: Attachment) -> Finished {
         let bundle = format!("--new-bundle-format={}", attachment == Attachment::Referrer);
         self.remote(&["verify", &bundle, "--key", "cosign.pub", "--insecure-ignore-tlog=true"], name)
     }
 
-    /// What cosign sees attached to a reference.
+    /// Returns cosign's list of a reference's attachments.
     #[track_caller]
     pub fn tree(&self, name: &str) -> String {
         self.remote(&["tree"], name).expect_success().everything()

@@ -26,14 +26,14 @@ impl Crane {
         self.client.ok(&["auth", "login", &self.registry.host, "-u", user, "-p", password]);
     }
 
-    /// Pushes an OCI layout; gives the digest.
+    /// Pushes an OCI layout, and returns the digest.
     #[track_caller]
     pub fn push(&self, layout: &Path, name: &str) -> String {
         let printed = self.client.ok(&["push", &layout.display().to_string(), &self.registry.reference(name)]);
         printed.rsplit('@').next().unwrap_or_default().to_owned()
     }
 
-    /// Pulls into an OCI layout in the client's home; gives the layout.
+    /// Pulls into an OCI layout in the client's home, and returns its path.
     #[track_caller]
     pub fn pull(&self, name: &str, into: &str) -> PathBuf {
         let layout = self.client.file(into);
@@ -67,7 +67,7 @@ impl Crane {
         self.client.run(&["copy", "--verbose", &from, &to]).expect_success().everything()
     }
 
-    /// Points another tag at what a reference names.
+    /// Adds a tag to a reference.
     #[track_caller]
     pub fn tag(&self, name: &str, tag: &str) {
         self.client.ok(&["tag", &self.registry.reference(name), tag]);
@@ -79,7 +79,7 @@ impl Crane {
         self.client.ok(&["validate", "--remote", &self.registry.reference(name)]);
     }
 
-    /// Deletes what a reference names.
+    /// Deletes a reference.
     #[track_caller]
     pub fn delete(&self, name: &str) {
         self.client.ok(&["delete", &self.registry.reference(name)]);

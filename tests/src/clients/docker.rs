@@ -83,7 +83,7 @@ impl Docker {
         archive
     }
 
-    /// Runs an image's own command in a container without network; gives what it printed.
+    /// Runs an image's own command in a container without network, and returns its output.
     #[track_caller]
     pub fn run(&self, name: &str) -> String {
         self.client.ok(&["run", "--rm", "--network=none", &self.registry.reference(name)])

@@ -28,7 +28,7 @@ impl Helm {
         self.remote(&["registry", "login", &self.registry.host, "-u", user, "-p", password])
     }
 
-    /// Makes helm's own sample chart and packs it; gives the archive.
+    /// Creates and packs helm's sample chart, and returns the archive.
     #[track_caller]
     pub fn package(&self, chart: &str, version: &str) -> PathBuf {
         if !self.client.file(chart).exists() {
@@ -38,7 +38,7 @@ impl Helm {
         self.client.file(&format!("{chart}-{version}.tgz"))
     }
 
-    /// Pushes a packed chart into a folder of the registry; gives the manifest's digest.
+    /// Pushes a packed chart into a folder of the registry, and returns the manifest's digest.
     #[track_caller]
     pub fn push(&self, archive: &Path, folder: &str) -> String {
         let target = format!("oci://{}", self.registry.reference(folder));

@@ -1,8 +1,7 @@
 //! Thin typed wrappers around real registry clients, each with a home of its own.
 //!
-//! A wrapper owns a temporary home: configuration, credentials and caches of the machine take no part, and one
-//! story's login is unknown to the next. A wrapper knows how its client is told about plain HTTP, about the test
-//! authority and about credentials; what to do with the client is the story's business.
+//! The temporary home isolates a client from the machine's configuration, credentials and caches, and from the logins
+//! of other tests. A wrapper only configures its client for plain HTTP, the test authority and credentials.
 
 pub mod buildah;
 pub mod cosign;
@@ -39,7 +38,7 @@ impl Client {
     /// Sets `program` up with an empty home.
     ///
     /// # Panics
-    /// When the program is missing: stories ask [`tools::present`] first.
+    /// If the program is missing. Tests call [`tools::present`] first.
     pub fn new(program: &str) -> Self {
         let home = tempfile::tempdir().expect("a temporary home");
         let at = |name: &str| home.path().join(name).display().to_string();
@@ -110,13 +109,13 @@ impl Client {
         })
     }
 
-    /// Runs the client; panics unless it succeeds; gives its standard output without the last line's end.
+    /// Runs the client, and panics unless it succeeds. Returns its standard output without the final newline.
     #[track_caller]
     pub fn ok(&self, arguments: &[&str]) -> String {
         self.run(arguments).expect_success().stdout().trim_end().to_owned()
     }
 
-    /// Runs the client; panics unless it fails; gives everything it said.
+    /// Runs the client, and panics unless it fails. Returns all its output.
     #[track_caller]
     pub fn refused(&self, arguments: &[&str]) -> String {
         self.run(arguments).expect_failure()

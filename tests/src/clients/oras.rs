@@ -38,14 +38,14 @@ impl Oras {
         file
     }
 
-    /// Pushes a file of the home as an artifact; gives the manifest's digest.
+    /// Pushes a file of the home as an artifact, and returns the manifest's digest.
     #[track_caller]
     pub fn push(&self, name: &str, kind: &str, file: &str) -> String {
         let reference = self.registry.reference(name);
         self.json(&["push", "--artifact-type", kind, &reference, &format!("{file}:text/plain")], "digest")
     }
 
-    /// Attaches a file of the home to what a reference names; gives the referrer's digest.
+    /// Attaches a file of the home to a reference, and returns the referrer's digest.
     #[track_caller]
     pub fn attach(&self, name: &str, kind: &str, file: &str) -> String {
         let reference = self.registry.reference(name);
@@ -66,7 +66,7 @@ impl Oras {
         referrers.iter().filter_map(|referrer| referrer["digest"].as_str().map(str::to_owned)).collect()
     }
 
-    /// Pulls an artifact's files into a folder of the home; gives the folder.
+    /// Pulls an artifact's files into a folder of the home, and returns the folder.
     #[track_caller]
     pub fn pull(&self, name: &str, into: &str) -> PathBuf {
         let folder = self.client.file(into);

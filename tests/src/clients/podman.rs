@@ -29,14 +29,14 @@ impl Podman {
         self.remote(&["login", "-u", user, "-p", password], &[&self.registry.host])
     }
 
-    /// Loads an archive into the store; gives the id of the image that it holds under `loaded_as`.
+    /// Loads an archive into the store, and returns the id of its image `loaded_as`.
     #[track_caller]
     pub fn load(&self, archive: &Path, loaded_as: &str) -> String {
         self.client.ok(&["load", "-q", "-i", &archive.display().to_string()]);
         self.client.ok(&["image", "inspect", "--format={{.Id}}", loaded_as])
     }
 
-    /// Pushes an image of the store; gives the digest of the manifest that went out.
+    /// Pushes an image of the store, and returns the digest of the pushed manifest.
     #[track_caller]
     pub fn push(&self, image: &str, name: &str) -> String {
         let digest_file = self.client.file("digest");

@@ -39,7 +39,7 @@ impl Skopeo {
         self.copy_with(from, &self.remote(name), &["--dest-"], all).expect_success();
     }
 
-    /// Pulls into an OCI layout in the client's home; gives the layout.
+    /// Pulls into an OCI layout in the client's home, and returns its path.
     #[track_caller]
     pub fn pull(&self, name: &str, into: &str, all: bool) -> PathBuf {
         let layout = self.client.file(into);
@@ -48,7 +48,7 @@ impl Skopeo {
         layout
     }
 
-    /// Copies inside the registry; gives what skopeo said.
+    /// Copies inside the registry, and returns skopeo's output.
     #[track_caller]
     pub fn copy(&self, from: &str, to: &str, all: bool) -> String {
         let (from, to) = (self.remote(from), self.remote(to));
@@ -106,7 +106,7 @@ impl Skopeo {
     }
 }
 
-/// How the containers family is told about the connection; `side` is empty, `src-` or `dest-` with two dashes before.
+/// Returns the TLS flags for the containers family. `side` is empty, `--src-` or `--dest-`.
 pub(super) fn transport(registry: &Registry, side: &str) -> Vec<String> {
     let prefix = if side.is_empty() { "--" } else { side };
     match &registry.cert_dir {

@@ -1,5 +1,5 @@
-//! [`Cable`]: two machines and what ties them, for measurements. The kernel alone carries it, so it costs next to nothing;
-//! a [`super::Link`] can do more, and takes a processor at a few hundred megabits a second.
+//! [`Cable`]: two directly connected machines, for measurements. The kernel alone carries the packets, so it costs next
+//! to nothing. A [`super::Link`] can do more, but takes a processor at a few hundred megabits a second.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -15,12 +15,12 @@ pub struct Cable {
 }
 
 impl Cable {
-    /// Where the near end is reached.
+    /// The address of the near end.
     pub const NEAR: Ipv4Addr = Ipv4Addr::new(192, 168, 8, 1);
-    /// Where the far end is.
+    /// The address of the far end.
     pub const FAR: Ipv4Addr = Ipv4Addr::new(192, 168, 8, 2);
 
-    /// A cable that carries so many kilobits a second each way, or all it can.
+    /// Creates a cable that carries `kilobits` a second each way, or without a limit for `None`.
     pub fn new(kilobits: Option<u32>) -> Self {
         let [near, far] = [(); 2].map(|()| Space::new().expect("whoever wants a cable asks whether there can be one"));
         near.ip(&format!("link add {DEVICE} type veth peer name {DEVICE} netns {}", far.path()));
@@ -44,7 +44,7 @@ impl Cable {
         &self.far
     }
 
-    /// Bytes that came to the near end, with all their headers.
+    /// Bytes received at the near end, with all their headers.
     pub fn came(&self) -> u64 {
         let devices =
             self.near.inside(|| fs::read_to_string("/proc/thread-self/net/dev")).expect("devices are counted");
@@ -53,9 +53,9 @@ impl Cable {
     }
 }
 
-/// Lets the kernel hold back what leaves by [`DEVICE`] to so many kilobits a second.
+/// Has the kernel limit the outgoing traffic of [`DEVICE`] to `kilobits` a second.
 pub(super) fn hold_back(space: &Space, kilobits: u32) {
-    // What the kernel hands out at once has to fit: ten milliseconds' worth, or some packets.
+    // The burst must hold what the kernel sends at once: ten milliseconds' worth, or some packets.
     let burst = (u64::from(kilobits) * 1000 / 8 / 100).max(16_384);
     let (rate, burst) = (format!("{kilobits}kbit"), format!("{burst}b"));
     let line = ["qdisc", "replace", "dev", DEVICE, "root", "tbf", "rate", &rate, "burst", &burst, "latency", "100ms"];

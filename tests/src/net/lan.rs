@@ -10,7 +10,7 @@ use std::{
 
 use super::{Access, DEVICE, Host, Link, MOST_HOSTS, ROUTER, Space};
 
-/// A NAT as they stand in shops and homes: who is behind it gets answers, and nobody else gets in.
+/// A NAT as in shops and homes: it passes responses to its hosts, and blocks other inbound traffic.
 const NAT: &str = "table ip nat {
     chain out { type nat hook postrouting priority 100; oifname \"wan\" masquerade; }
     chain through {
@@ -24,7 +24,7 @@ const NAT: &str = "table ip nat {
     }
 }";
 
-/// See the module. Its hosts keep the router and the link alive.
+/// A switch behind a NAT. Its hosts keep the router and the link alive.
 #[derive(Debug)]
 pub struct Lan {
     pub(super) access: Arc<Access>,

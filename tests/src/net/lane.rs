@@ -1,22 +1,22 @@
-//! [`Lane`]: one direction of a link. It decides when a packet arrives, if ever; it is given the time, and does no I/O.
+//! [`Lane`]: one direction of a link. It decides when a packet arrives, if ever. It is given the time, and does no I/O.
 //!
-//! A packet waits until the ones before it are out (rate, queue), may be lost, and is then on its way (delay). One that
-//! is reordered arrives without the delay, ahead of others. The same seed loses the same packets of the same traffic.
+//! A packet waits until the ones before it are sent (rate, queue), may be lost, and is then delayed. A reordered packet
+//! skips the delay, and arrives ahead of others. The same seed loses the same packets of the same traffic.
 
 use std::{collections::VecDeque, time::Duration};
 
 use protocol::draw::SeededRandom;
 
-/// Most packets on their way at once; more are dropped, whatever the shape says.
+/// The most packets in flight. More are dropped, regardless of the shape.
 const MOST: usize = 65_536;
 
 /// Longest packet, in bytes.
 pub(super) const MTU: usize = 1500;
 
-/// A packet that is delivered so long after its time counts as late.
+/// The lag after which a delivery counts as late.
 const LATE: Duration = Duration::from_millis(10);
 
-/// What a direction does to packets. The default: nothing.
+/// The rate, delay and faults of one direction. The default has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape {
     /// Bits a second; zero: no limit.
@@ -25,9 +25,9 @@ pub struct Shape {
     pub delay: Duration,
     /// Size of the drop-tail queue, in packets of full length. Shorter packets take less room.
     pub queue: usize,
-    /// Of a thousand packets, how many are lost.
+    /// Lost packets per thousand.
     pub loss: u16,
-    /// Of a thousand packets, how many arrive without the delay.
+    /// Packets per thousand that arrive without the delay.
     pub reorder: u16,
 }
 
@@ -44,15 +44,15 @@ impl Shape {
         Self { delay: Duration::from_millis(milliseconds), ..Self::default() }
     }
 
-    /// A line of so many Mbit/s each way with this round trip in milliseconds. Its queue holds one round trip, and at
-    /// least 50 ms.
+    /// A line of `megabits` Mbit/s each way with this round trip in milliseconds. Its queue holds one round trip, and
+    /// at least 50 ms.
     #[must_use]
     pub fn line(megabits: u64, round_trip: u64) -> Self {
         let delay = Duration::from_millis(round_trip) / 2;
         Self { rate: megabits * 1_000_000, delay, ..Self::default() }.with_queue(round_trip.max(50))
     }
 
-    /// The same line with a queue that takes so many milliseconds to drain.
+    /// The same line with a queue that takes `milliseconds` to drain.
     #[must_use]
     pub fn with_queue(self, milliseconds: u64) -> Self {
         Self { queue: (self.rate * milliseconds).div_ceil(8000 * MTU as u64) as usize, ..self }
@@ -63,7 +63,7 @@ impl Shape {
     }
 }
 
-/// What went through a direction.
+/// The traffic counters of one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Packets that arrived.
@@ -78,14 +78,14 @@ pub struct Counts {
     pub late: u64,
 }
 
-/// See the module.
+/// One direction of a link.
 #[derive(Debug)]
 pub(super) struct Lane {
     pub(super) shape: Shape,
     pub(super) counts: Counts,
     is_cut: bool,
     draw: SeededRandom,
-    /// When the last packet is out.
+    /// The time at which the last queued packet has been sent.
     free: Duration,
     /// Packets in the order of their arrival, each with its time.
     coming: VecDeque<(Duration, Vec<u8>)>,
@@ -105,7 +105,7 @@ impl Lane {
         }
     }
 
-    /// Nothing arrives any more, nor what is on its way; or all does again.
+    /// Cuts the lane, which also drops the packets in flight, or restores it.
     pub(super) fn cut(&mut self, is_cut: bool) {
         self.is_cut = is_cut;
         if is_cut {
@@ -115,7 +115,7 @@ impl Lane {
         }
     }
 
-    /// A packet is sent.
+    /// Sends a packet.
     pub(super) fn take(&mut self, packet: &[u8], now: Duration) {
         let shape = self.shape;
         self.counts.offered += packet.len() as u64;
@@ -152,7 +152,7 @@ impl Lane {
         Some(packet)
     }
 
-    /// When the next one arrives.
+    /// The time of the next arrival.
     pub(super) fn next(&self) -> Option<Duration> {
         self.coming.front().map(|(at, _)| *at)
     }
@@ -166,7 +166,7 @@ mod tests {
         Duration::from_millis(count)
     }
 
-    /// What arrives of `count` packets of 125 bytes sent at once: which, and when in milliseconds.
+    /// Sends `count` packets of 125 bytes at once. Returns those that arrive, with their times in milliseconds.
     fn arrivals(shape: Shape, seed: u64, count: u8) -> (Vec<(u8, u128)>, Counts) {
         let mut lane = Lane::new(shape, seed);
         for packet in 0..count {

@@ -1,7 +1,7 @@
 //! [`Link`]: a line between two networks, carried by a thread of this process. It owns the thread and both its ends.
 //!
-//! Each end is a TUN device: what the one network sends is read here, kept for as long as its [`Shape`] says, and written
-//! to the other. The thread runs at real-time priority where that is allowed.
+//! Each end is a TUN device. Packets from one network are read here, delayed according to the [`Shape`], and written to
+//! the other. The thread runs at real-time priority where that is allowed.
 #![expect(clippy::disallowed_methods, reason = "packets of real nodes travel in real time")]
 
 use std::{
@@ -41,10 +41,10 @@ pub enum Way {
     Down,
 }
 
-/// See the module. Dropped, its devices are gone.
+/// An emulated line between two networks. Dropping it removes its devices.
 pub struct Link {
     lanes: Arc<Mutex<[Lane; 2]>>,
-    /// Closed, it ends the thread.
+    /// Closing it ends the thread.
     end: Option<PipeWriter>,
     thread: Option<JoinHandle<()>>,
 }
@@ -71,28 +71,28 @@ impl Link {
         locked(&self.lanes)
     }
 
-    /// What both directions do from now on.
+    /// Sets the shape of both directions.
     pub fn shape(&self, shape: Shape) {
         self.shape_one(Way::Up, shape);
         self.shape_one(Way::Down, shape);
     }
 
-    /// What one direction does from now on.
+    /// Sets the shape of one direction.
     pub fn shape_one(&self, way: Way, shape: Shape) {
         self.lanes()[way as usize].shape = shape;
     }
 
-    /// Nothing passes any more, and nobody is told.
+    /// Silently drops all packets from now on.
     pub fn cut(&self) {
         self.lanes().iter_mut().for_each(|lane| lane.cut(true));
     }
 
-    /// Everything passes again.
+    /// Restores a cut link.
     pub fn heal(&self) {
         self.lanes().iter_mut().for_each(|lane| lane.cut(false));
     }
 
-    /// What went one way so far.
+    /// The counters of one direction.
     pub fn counts(&self, way: Way) -> Counts {
         self.lanes()[way as usize].counts
     }

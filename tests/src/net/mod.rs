@@ -1,9 +1,9 @@
-//! Hosts that are apart, for stories about real nodes on real networks.
+//! Emulated networks for tests of real nodes.
 //!
-//! A [`Network`] is a star: from each [`Host`] a [`Link`] leads to the middle, which passes packets on, and can keep some
-//! hosts from each other or drop a host's UDP or TCP. Hosts may share one link in a [`Lan`] behind a NAT. All of it is in
-//! [`Space`]s that end with this process; public addresses are those set aside for tests of networks (198.18.0.0/15),
-//! and nothing leads outside.
+//! A [`Network`] is a star: a [`Link`] leads from each [`Host`] to the middle, which forwards packets, and can
+//! partition hosts or drop a host's UDP or TCP. Hosts may share one link in a [`Lan`] behind a NAT. All of it is in
+//! [`Space`]s that end with this process. Public addresses are from the range for network tests (198.18.0.0/15), and
+//! nothing leads outside.
 
 mod cable;
 mod gateway;
@@ -32,7 +32,7 @@ pub use space::Space;
 
 use crate::tools;
 
-/// What is needed besides the right to make networks.
+/// The programs that are needed besides the right to create namespaces.
 const PROGRAMS: [&str; 5] = ["ip", "nft", "tc", "unshare", "setpriv"];
 
 /// Most hosts of a network.
@@ -65,7 +65,7 @@ const MIDDLE: &str = "table ip middle {
 /// A NAT's address on its LAN.
 const ROUTER: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 1);
 
-/// Whether networks can be made here; when not, the calling story is reported as skipped and should return.
+/// Whether networks can be created here. If not, the calling test is reported as skipped and should return.
 #[must_use]
 pub fn present() -> bool {
     if !tools::present(&PROGRAMS) {
@@ -79,7 +79,7 @@ pub fn present() -> bool {
     outcome.is_ok()
 }
 
-/// Does something in a network when one is given, else in this machine's.
+/// Runs `act` in a network if one is given, else in this machine's.
 pub fn within<T>(space: Option<&Space>, act: impl FnOnce() -> T) -> T {
     match space {
         Some(space) => space.inside(act),
@@ -87,7 +87,7 @@ pub fn within<T>(space: Option<&Space>, act: impl FnOnce() -> T) -> T {
     }
 }
 
-/// See the module.
+/// A star network of hosts.
 #[derive(Debug)]
 pub struct Network {
     middle: Space,
@@ -96,7 +96,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// A network without hosts. From the seed follows what its links lose.
+    /// Creates a network without hosts. The seed determines the packet loss of its links.
     pub fn new(seed: u64) -> Self {
         let middle = Space::new().expect("stories ask whether networks can be made");
         middle.set("ip_forward", "1");
@@ -205,7 +205,7 @@ impl Network {
         self.middle.rules(&format!("add element ip middle apart {{ {one} . {other}, {other} . {one} }}"));
     }
 
-    /// Everybody reaches everybody again, as far as their links carry.
+    /// Ends all partitions. Cut links stay cut.
     pub fn join(&self) {
         self.part(&[]);
     }
@@ -257,12 +257,12 @@ impl Host {
         &self.space
     }
 
-    /// Where others see it.
+    /// Its address as others see it.
     pub fn address(&self) -> Ipv4Addr {
         self.access.as_ref().map_or(self.own, |access| access.address())
     }
 
-    /// Where it sees itself: something else behind a NAT.
+    /// Its local address, which differs behind a NAT.
     pub fn own_address(&self) -> Ipv4Addr {
         self.own
     }
@@ -279,7 +279,7 @@ impl Host {
         &self.access.as_ref().expect("the host has a link").link
     }
 
-    /// Lets the kernel hold back what it sends to so many kilobits a second: a plain rate limit, cheaper than the link's.
+    /// Has the kernel limit its outgoing traffic to `kilobits` a second, which is cheaper than the link's limit.
     pub fn limit_rate(&self, kilobits: u32) {
         cable::hold_back(&self.space, kilobits);
     }

@@ -1,8 +1,7 @@
-//! [`Space`]: a network namespace without a name. This process alone holds it open.
+//! [`Space`]: an unnamed network namespace, which only this process holds open.
 //!
-//! A thread enters it for the time of a closure; sockets opened and processes started meanwhile stay in there. What is
-//! in a namespace (devices, addresses, rules) goes with the last who uses it: nothing is left over, even when the
-//! tests are killed.
+//! A thread enters it while a closure runs. Sockets opened and processes started meanwhile stay in it. Its devices,
+//! addresses and rules go with its last user, so nothing is left over even when the tests are killed.
 
 use std::{
     fmt::Debug,
@@ -25,9 +24,9 @@ const HERE: &str = "/proc/thread-self/ns/net";
 pub struct Space(Arc<File>);
 
 impl Space {
-    /// Makes a network with its loopback up, or says why this process may not.
+    /// Creates a network with its loopback up. Fails if this process may not.
     pub fn new() -> io::Result<Self> {
-        // A process is born in it, and stays until it is held open here too.
+        // A process creates the namespace, and stays until it is held open here too.
         let mut first = Command::new(tools::require("unshare"))
             .args(["--net", "cat"])
             .stdin(Stdio::piped())
@@ -49,13 +48,13 @@ impl Space {
         let space = Self(Arc::new(held?));
         space.inside(|| {
             process::output("ip", &["link", "set", "lo", "up"]);
-            // What nobody asked for would be counted on the links.
+            // Unsolicited IPv6 traffic would be counted on the links.
             fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1")
         })?;
         Ok(space)
     }
 
-    /// Does something in this network: the calling thread is in it meanwhile.
+    /// Runs `act` with the calling thread in this network.
     pub fn inside<T>(&self, act: impl FnOnce() -> T) -> T {
         let back = Back(File::open(HERE).expect("a thread knows its network"));
         enter(&self.0);
@@ -83,7 +82,7 @@ impl Space {
         self.inside(|| fs::write(path, value)).expect("a network of one's own can be set");
     }
 
-    /// Where `ip` finds it.
+    /// The path by which `ip` finds it.
     pub(super) fn path(&self) -> String {
         format!("/proc/{}/fd/{}", std::process::id(), self.0.as_raw_fd())
     }
@@ -93,7 +92,7 @@ fn enter(network: &File) {
     move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).expect("the network can be entered");
 }
 
-/// Takes the thread back, also out of a panic.
+/// Returns the thread to its namespace on drop, also after a panic.
 struct Back(File);
 
 impl Drop for Back {

@@ -1,4 +1,4 @@
-//! What the links, walls and gates of a network do to real packets.
+//! The effects of a network's links, partitions and NATs on real packets.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -7,10 +7,10 @@ use std::time::Duration;
 use super::*;
 use crate::wait;
 
-/// Long enough for a packet that comes at all.
+/// The timeout for a packet that arrives at all.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Sends so many datagrams from one host to another; how many came.
+/// Sends `count` datagrams from one host to another, and returns how many arrived.
 fn sent(from: &Host, to: &Host, count: usize) -> usize {
     let hears = to.space.inside(|| UdpSocket::bind((to.own, 0))).unwrap();
     hears.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -146,7 +146,7 @@ fn the_kernel_holds_back_what_is_over_the_limit() {
     }
     let network = Network::new(6);
     let (one, other) = (network.host(Shape::default()), network.host(Shape::default()));
-    // The burst and what may wait are through; the rest is dropped.
+    // The burst and the queued packets get through. The rest is dropped.
     one.limit_rate(100);
     assert!((1..150).contains(&sent(&one, &other, 200)));
 }

@@ -1,4 +1,4 @@
-//! What people do at a site of [`Islands`], and what a captured node does there.
+//! The actions of users and of compromised nodes at a site of [`Islands`].
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use protocol::view::Topic;
 
 use super::{Islands, image, key, repository, secret};
 
-/// A record as a captured node writes it: whatever it likes.
+/// A record with arbitrary fields, as a compromised node writes it.
 pub(crate) struct Forged<'a> {
     pub(crate) topic: Topic,
     pub(crate) value: Option<&'a [u8]>,
@@ -49,7 +49,7 @@ impl Islands {
         self.act(at, |ledger, now| ledger.set_mode(scope, mode, "admin", now)).unwrap()
     }
 
-    /// A record outside the rules of writing, signed by the node all the same; it holds it then.
+    /// Signs a record that ignores the rules of writing, and stores it at the node.
     pub(crate) fn forge(&mut self, by: &'static str, forged: Forged<'_>) -> RecordId {
         let held = self.forged(by, forged);
         let now = self.now_at(by);
@@ -81,7 +81,7 @@ impl Islands {
         self.act(by, |ledger, now| ledger.revoke(&revocation, "admin", now)).unwrap()
     }
 
-    /// Writes endorsement lists of these records, and what a verdict says of them.
+    /// Writes endorsement lists of these records. Also returns their description for a verdict.
     pub(crate) fn endorse(
         &mut self,
         by: &str,
@@ -118,7 +118,7 @@ impl Islands {
         self.revoke(by, who, RevocationVerdict::Compromised(compromise))
     }
 
-    /// What this node wrote in a scope, as far as a site holds it.
+    /// Returns the records of `who` in a scope that the site `at` holds.
     pub(crate) fn written_by(&self, at: &str, who: &str, scope: ScopeId) -> Vec<RecordId> {
         let own = |held: &&StoredRecord| held.record.author() == key(who) && held.record.scope() == scope;
         self.at(at).set().iter().filter(own).map(|held| held.record.id()).collect()

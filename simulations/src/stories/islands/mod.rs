@@ -1,5 +1,5 @@
-//! The kit: a root, authorities and sites, each with its ledger, its disk and its own idea of time; what passes between
-//! them passes as bytes. [`Islands`] owns all of it; who syncs with whom is up to the story.
+//! The test kit: a root, authorities and sites, each with its own ledger, disk and clock. Records pass between them as
+//! bytes. [`Islands`] owns all of it, and the test decides which sites sync.
 
 mod acts;
 mod sight;
@@ -20,19 +20,19 @@ pub(crate) use sight::{image, manifest_topic, named, pushed, repository, tag_top
 
 pub(crate) const DAY: u64 = 86_400_000;
 pub(crate) const YEAR: u64 = 365 * DAY;
-/// When every story begins: some day in 2026.
+/// The start time of every test: a day in 2026.
 pub(crate) const START: u64 = 1_795_000_000_000;
 
-/// What a site takes for the time.
+/// A site's wall clock.
 #[derive(Clone, Copy)]
 pub(crate) enum Clock {
-    /// The true time, and so many milliseconds more.
+    /// The true time plus this many milliseconds.
     Off(i64),
-    /// No battery: 1970 at this moment.
+    /// No battery: the clock read 1970 at this moment.
     Booted(u64),
 }
 
-/// A site: what it knows, and what of that would survive a crash.
+/// A site: its ledger, and the part of it that would survive a crash.
 #[derive(Clone)]
 pub(crate) struct Site {
     pub(crate) ledger: Ledger,
@@ -61,7 +61,7 @@ fn rights(actions: &[GrantAction]) -> Vec<GrantRight> {
     actions.iter().map(|action| GrantRight { action: *action, over: RightExtent::Everything }).collect()
 }
 
-/// A record through the wire: only bytes arrive.
+/// Encodes and parses a record, as a transfer would.
 fn over_the_wire(held: &StoredRecord) -> (Record, Option<Bytes>) {
     let bytes = held.record.as_bytes().to_vec();
     let record = UnverifiedRecord::parse(bytes.clone()).and_then(UnverifiedRecord::open).expect("a sound record");
@@ -74,7 +74,7 @@ fn over_the_wire(held: &StoredRecord) -> (Record, Option<Bytes>) {
 }
 
 impl Islands {
-    /// The root, and two authorities, `north` and `south`.
+    /// Creates the root and two authorities, `north` and `south`.
     pub(crate) fn new() -> Self {
         let mut islands = Self { sites: BTreeMap::new(), now: START, lives: 1000 };
         islands.found("root", RecordId::NONE);
@@ -85,7 +85,7 @@ impl Islands {
         islands
     }
 
-    /// Those, a project `app` made at the root, and sites that know of it, admitted by `north`.
+    /// Also creates a project `app` at the root, and sites that `north` admits and that know the project.
     pub(crate) fn with_project(sites: &[&'static str]) -> (Self, ScopeId) {
         let mut islands = Self::new();
         let scope = islands.project("root", 7);
@@ -96,7 +96,7 @@ impl Islands {
         (islands, scope)
     }
 
-    /// An ordinary site.
+    /// Adds an ordinary site.
     pub(crate) fn site(&mut self, name: &'static str) {
         use GrantAction::{Administer, Delete, Hold, Push, Tag};
         self.admit("north", name, &[Hold, Push, Tag, Delete, Administer]);
@@ -108,7 +108,7 @@ impl Islands {
         self.sync(by, name);
     }
 
-    /// Grants for 180 days.
+    /// Issues a grant for 180 days.
     pub(crate) fn grant(&mut self, by: &'static str, name: &'static str, actions: &[GrantAction]) -> RecordId {
         let grant = Grant {
             node: key(name),
@@ -123,7 +123,7 @@ impl Islands {
         self.act(by, |ledger, now| ledger.grant(&grant, "admin", now)).unwrap()
     }
 
-    /// A box of this name and grant, with an empty disk.
+    /// Creates a site with this name and grant, and an empty disk.
     pub(crate) fn found(&mut self, name: &'static str, grant: RecordId) {
         let identity = Identity { secret: secret(name), root: key("root"), grant };
         let mut ledger = Ledger::open(identity.clone(), [], self.life());
@@ -144,7 +144,7 @@ impl Islands {
         self.sites.get_mut(name).expect("there is such a site")
     }
 
-    /// What a virtual machine's snapshot holds.
+    /// Copies a site, like a virtual machine's snapshot.
     pub(crate) fn snapshot(&self, name: &str) -> Site {
         self.sites[name].clone()
     }
@@ -153,7 +153,7 @@ impl Islands {
         self.sites.insert(name, site);
     }
 
-    /// Time passes, everywhere.
+    /// Advances the time at all sites.
     pub(crate) fn pass(&mut self, ms: u64) {
         self.now += ms;
         let names: Vec<&'static str> = self.sites.keys().copied().collect();
@@ -177,7 +177,8 @@ impl Islands {
         })
     }
 
-    /// Does something at a site, a moment later, as the node would: in a new life where one must begin, and durably.
+    /// Runs an operation at a site a moment later, as the node would: durably, and in a new incarnation if one is
+    /// required.
     pub(crate) fn act<T>(&mut self, name: &str, act: impl FnOnce(&mut Ledger, Timestamp) -> T) -> T {
         self.now += 1;
         let now = self.now_at(name);
@@ -191,14 +192,14 @@ impl Islands {
         said
     }
 
-    /// The site loses its power and comes back with its disk two minutes later: later than any time it may have given
-    /// out.
+    /// Cuts a site's power and restarts it from its disk two minutes later, after any timestamp that it may have
+    /// issued.
     pub(crate) fn crash(&mut self, name: &str) {
         self.blink(name);
         self.pass(120_000);
     }
 
-    /// The same, but back at once.
+    /// Cuts a site's power and restarts it at once.
     pub(crate) fn blink(&mut self, name: &str) {
         let life = self.life();
         let site = self.site_mut(name);
@@ -206,7 +207,7 @@ impl Islands {
         site.disk.extend(site.ledger.entries());
     }
 
-    /// Its clock is put right.
+    /// Corrects a site's clock.
     pub(crate) fn set_clock(&mut self, name: &str) -> Vec<RecordId> {
         self.site_mut(name).clock = Clock::Off(0);
         let (life, now) = (self.life(), Timestamp(self.now));
@@ -216,26 +217,26 @@ impl Islands {
         again
     }
 
-    /// A new grant takes the place of the old.
+    /// Replaces a site's grant.
     pub(crate) fn renew(&mut self, name: &str, grant: RecordId) {
         let site = self.site_mut(name);
         site.identity.grant = grant;
         site.ledger.renew(grant);
     }
 
-    /// A site is no more, and neither is its disk.
+    /// Removes a site with its disk.
     pub(crate) fn lose(&mut self, name: &str) {
         self.sites.remove(name);
     }
 
-    /// How a site receives another.
+    /// Returns the result of the handshake of `who` at the site `at`.
     pub(crate) fn handshake(&self, at: &str, who: &str) -> Handshake {
         let ledger = self.at(at);
         ledger.trust().handshake(&key(who), self.now_at(at), ledger.is_flagged(&key(who)))
     }
 
-    /// Two sites meet: each says how far it knows the other, and hands over what the other lacks. Returns what was sent
-    /// back for its time.
+    /// Syncs two sites: each reports the other's last known position, and sends the records that the other lacks.
+    /// Returns those rejected for their timestamp.
     pub(crate) fn sync(&mut self, a: &str, b: &str) -> Vec<RecordId> {
         for (to, from) in [(a, b), (b, a)] {
             let own = self.at(to).next().incarnation;
@@ -249,7 +250,7 @@ impl Islands {
         refused
     }
 
-    /// One hands over what the other lacks: trust first, then the newest first.
+    /// Sends the records that `to` lacks: trust first, then the newest first.
     pub(crate) fn send(&mut self, from: &str, to: &str) -> Vec<RecordId> {
         let trust = ScopeId::trust(self.at(from).mesh());
         let receiver = self.at(to);
@@ -267,19 +268,19 @@ impl Islands {
                 refused.push(held.record.id());
             }
         }
-        // What came in is durable by this, too.
+        // This also makes the received records durable.
         self.wake(to);
         refused
     }
 
-    /// Asks another site for the value of a record whose header is here.
+    /// Fetches the value of a record whose header is present.
     pub(crate) fn fetch(&mut self, to: &str, from: &str, id: &RecordId) -> Reception {
         let held = self.at(from).set().get(id).expect("it is there");
         let (record, value) = over_the_wire(&held);
         self.act(to, |ledger, now| ledger.take(record, value, now))
     }
 
-    /// All of these meet, until each knows what any of them knew.
+    /// Syncs these sites until all have the same records.
     pub(crate) fn heal(&mut self, sites: &[&str]) {
         let (first, others) = sites.split_first().expect("a site");
         for _ in 0..2 {

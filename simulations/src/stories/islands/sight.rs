@@ -1,4 +1,4 @@
-//! What stories are about, and what one sees of it at a site.
+//! Test fixtures, and queries of a site's view.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ pub(crate) fn manifest_topic(scope: ScopeId, digest: &Digest) -> Topic {
     Topic { scope, kind: RecordKind::MANIFEST, key: RecordKey::manifest(&repository(), digest) }
 }
 
-/// What a tag names.
+/// Resolves a tag.
 pub(crate) fn named(ledger: &Ledger, scope: ScopeId, tag: &str) -> Option<Digest> {
     ledger.tagged(scope, &repository(), &tag.parse().unwrap())
 }
@@ -35,7 +35,7 @@ pub(crate) fn view_of(ledger: &Ledger, scope: ScopeId, tag: &str) -> TopicView {
     ledger.view().topic(&tag_topic(scope, tag))
 }
 
-/// Why a record is void at a site; `None`: it counts.
+/// Returns the reason for which a record is void at a site, or `None` if it counts.
 pub(crate) fn void(ledger: &Ledger, id: &RecordId) -> Option<VoidReason> {
     let record = ledger.set().get(id).expect("it is in the set").record;
     let topic = Topic::of(&record).expect("it is of a known kind");

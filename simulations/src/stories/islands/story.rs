@@ -1,4 +1,4 @@
-//! [`Story`]: what was written, told to newcomers again in every order that matters.
+//! [`Story`]: replays the written records to new sites in every order that matters.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use protocol::trust::MeshTrust;
 use super::{Islands, key, over_the_wire, secret};
 use crate::Rng;
 
-/// Everything that was written, to be told again.
+/// All written records, for replay.
 pub(crate) struct Story {
     root: NodeKey,
     held: Vec<StoredRecord>,
@@ -20,7 +20,7 @@ pub(crate) struct Story {
 }
 
 impl Islands {
-    /// All that any site holds.
+    /// Collects the records of all sites.
     pub(crate) fn story(&self) -> Story {
         let names: Vec<&'static str> = self.sites.keys().copied().collect();
         self.story_of(&names)
@@ -39,7 +39,7 @@ impl Islands {
 }
 
 impl Story {
-    /// For stories of thousands of records.
+    /// Replays only shuffled orders, for tests with thousands of records.
     pub(crate) fn shuffled_only(self, times: u64) -> Self {
         Self { shuffles: times, ..self }
     }
@@ -55,14 +55,14 @@ impl Story {
         to.wake(self.now);
     }
 
-    /// Tells the story to newcomers in every order of what matters (all of them up to six records, else 200), after the
-    /// rest; then 40 times with everything shuffled, grants and all, and a crash on the way. All see the same in the end,
-    /// which `check` looks at.
+    /// Replays the records to new sites: first the rest, then `matter` in every order (all orders up to six records,
+    /// else 200). Then replays 40 times with everything shuffled, including grants, and a crash on the way. All must
+    /// end with the same view, which `check` inspects.
     pub(crate) fn in_every_order(&self, matter: &[RecordId], check: impl FnMut(&Ledger)) {
         self.in_every_order_watched(matter, |_| {}, check);
     }
 
-    /// The same, with a look after every step in which one of those that matter came.
+    /// The same, and calls `watch` after every step that delivered a record of `matter`.
     pub(crate) fn in_every_order_watched(
         &self,
         matter: &[RecordId],
@@ -118,7 +118,7 @@ impl Story {
     }
 }
 
-/// All orders of so few, or 200 of them.
+/// Returns all permutations of up to six items, or else 200 random ones.
 fn orders(count: usize) -> Vec<Vec<usize>> {
     let all: Vec<usize> = (0..count).collect();
     if count > 6 {

@@ -1,4 +1,4 @@
-//! What people do at a site, and when they are told that it is done.
+//! User operations at a site, and their acknowledgement.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::machine::Effect;
 /// A kind no version knows yet.
 const UNKNOWN: RecordKind = RecordKind(900);
 
-/// What became of an act: the records to be acknowledged.
+/// The result of an operation: the records to acknowledge.
 type Done = Result<Vec<RecordId>, String>;
 
 fn said(error: &WriteError) -> String {
@@ -25,7 +25,7 @@ fn said(error: &WriteError) -> String {
 }
 
 impl Site {
-    /// Someone does something.
+    /// Performs a user operation.
     pub(super) fn act(&mut self) -> Vec<Effect> {
         let mut effects = self.begin_if_behind();
         if let Some(twin) = &mut self.twin {
@@ -53,7 +53,7 @@ impl Site {
         effects
     }
 
-    /// What was written gets on the disk, and who asked for it is told.
+    /// Syncs a pending write and acknowledges it.
     pub(super) fn acknowledge(&mut self, number: u64) -> Vec<Effect> {
         let Some(records) = self.pending.remove(&number) else { return Vec::new() };
         if self.founding.plan.safeguards.sync_before_ack {
@@ -71,7 +71,7 @@ impl Site {
         held.iter().map(|id| Effect::Log(Event::Wrote { node: self.founding.id, record: short(id) })).collect()
     }
 
-    /// The disk took nothing more: what memory says beyond it is not to be believed.
+    /// Takes the site down because its disk is full, so its state in memory can't be trusted.
     fn fail_for_room(&mut self) -> Vec<Effect> {
         self.disk.lose_unsynced();
         let mut effects =
@@ -139,7 +139,7 @@ impl Site {
         let now = self.now();
         let pushed = self.ledger.push(scope, repository, &digest, &pushed, "ci", now).map_err(|error| said(&error))?;
         let tagged = self.ledger.tag(scope, repository, tag, Some(digest), "ci", now);
-        // A tag that is written elsewhere alone leaves the manifest.
+        // If only another site may write the tag, the manifest is still pushed.
         Ok([Some(pushed), tagged.ok()].into_iter().flatten().collect())
     }
 
@@ -207,7 +207,7 @@ impl Site {
         Ok(vec![id])
     }
 
-    /// A later version of this software says something; nobody is told that it is written.
+    /// Writes a record of an unknown kind, as a later version would. It is not acknowledged.
     fn say_something_new(&mut self, scope: ScopeId) -> Done {
         let mut key = [0; 32];
         self.rng.fill(&mut key);

@@ -1,4 +1,4 @@
-//! What a site has on its disk: entries, in transactions, of which some are synced.
+//! A site's disk: entries in transactions, some of which are synced.
 
 use std::collections::BTreeSet;
 
@@ -7,13 +7,13 @@ use protocol::record::RecordId;
 
 use crate::rng::Rng;
 
-/// See the module.
+/// The entries on a site's disk.
 #[derive(Debug, Default)]
 pub(super) struct Durable {
     entries: Vec<Entry>,
-    /// Where transactions end.
+    /// The end offsets of transactions.
     ends: Vec<usize>,
-    /// Where something was synced, ascending.
+    /// The offsets of syncs, ascending.
     syncs: Vec<usize>,
 }
 
@@ -26,7 +26,7 @@ impl Durable {
         }
     }
 
-    /// Syncs all there is.
+    /// Syncs all entries.
     pub(super) fn sync(&mut self) {
         if self.synced() < self.entries.len() {
             self.syncs.push(self.entries.len());
@@ -37,7 +37,7 @@ impl Durable {
         self.syncs.last().copied().unwrap_or_default()
     }
 
-    /// Loses what is not synced, or some of it: transactions are whole or gone, and none stands behind one that is gone.
+    /// Loses some or all unsynced entries. Transactions are atomic, and none survives after a lost one.
     pub(super) fn crash(&mut self, rng: &mut Rng) {
         let synced = self.synced();
         let mut ends: Vec<usize> = self.ends.iter().copied().filter(|end| *end >= synced).collect();
@@ -48,14 +48,14 @@ impl Durable {
         self.sync();
     }
 
-    /// Goes back to an earlier sync. What the site was set up with is always there.
+    /// Rolls back to an earlier sync. The site's initial entries always survive.
     pub(super) fn roll_back(&mut self, rng: &mut Rng) {
         let synced = self.synced();
         let keep = self.syncs.get(rng.index(self.syncs.len())).copied().unwrap_or(synced);
         self.truncate(keep);
     }
 
-    /// Back to the last sync.
+    /// Rolls back to the last sync.
     pub(super) fn lose_unsynced(&mut self) {
         self.truncate(self.synced());
     }
@@ -66,12 +66,11 @@ impl Durable {
         self.syncs.retain(|end| *end <= keep);
     }
 
-    /// All of it.
     pub(super) fn entries(&self) -> Vec<Entry> {
         self.entries.clone()
     }
 
-    /// Records that a crash leaves.
+    /// The records that survive a crash.
     pub(super) fn held(&self) -> BTreeSet<RecordId> {
         let mut held = BTreeSet::new();
         for entry in self.entries.iter().take(self.synced()) {

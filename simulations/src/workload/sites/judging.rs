@@ -1,4 +1,4 @@
-//! What the root and the authorities do to sites and to each other, drawn at random when a verdict is due.
+//! Random trust operations of the root and the authorities, on sites and on each other.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +14,13 @@ use crate::event_log::Event;
 use crate::machine::Effect;
 use crate::network::NodeId;
 
-/// That someone said something of trust which ends nobody.
+/// Logs a trust operation that revokes nobody.
 fn spoke(node: NodeId, what: String) -> Effects {
     vec![(node, vec![Effect::Log(Event::Spoke { node, what })])]
 }
 
 impl Mesh {
-    /// The root or an authority says something about another.
+    /// Has the root or an authority perform a random trust operation.
     pub(super) fn verdict(&mut self) -> Effects {
         let judges: Vec<NodeId> = (0..=self.plan.authorities).map(NodeId).filter(|id| self.may_write(*id)).collect();
         let at = self.rng.index(judges.len());
@@ -38,7 +38,7 @@ impl Mesh {
         self.sites.get(&id).is_some_and(|site| site.is_there() && !site.full)
     }
 
-    /// Everybody has the sites below him, and the root the authorities too.
+    /// Whether `judge` has power over `id`: authorities over sites, and the root over authorities too.
     fn is_below(&self, judge: NodeId, id: NodeId) -> bool {
         id.0 > if judge.0 == 0 { 0 } else { self.plan.authorities }
     }
@@ -50,7 +50,7 @@ impl Mesh {
         all.get(at).copied()
     }
 
-    /// Ends a site, or for the root an authority: under all its grants, or under the one it has.
+    /// Revokes a site, or for the root an authority, under all its grants or only its current one.
     fn sentence(&mut self, judge: NodeId) -> Effects {
         let target = self.pick(|mesh, site| mesh.is_below(judge, site.founding.id) && !site.ended && !site.gone);
         let Some(target) = target.filter(|target| self.honest_others(*target) >= 2) else { return Vec::new() };
@@ -76,10 +76,10 @@ impl Mesh {
         }
     }
 
-    /// Writes the verdict; what it comes to, in words.
+    /// Writes the verdict and returns its description.
     fn pronounce(&mut self, judge: NodeId, node: NodeId, whom: Target, sentence: Sentence) -> Result<String, String> {
         let others = (1..=self.plan.authorities).map(NodeId).filter(|id| *id != node && *id != judge);
-        // Only of the root's word on an authority does it matter whom it names.
+        // The endorsers matter only in the root's verdict on an authority.
         let endorsers: Vec<NodeId> = others.filter(|_| self.rng.chance(0.5)).collect();
         let keys: Vec<NodeKey> = endorsers.iter().map(|id| secret(*id).key()).collect();
         let lists = if sentence == Sentence::Compromise { self.ask_for_lists(judge, node) } else { None };
@@ -94,7 +94,7 @@ impl Mesh {
         Ok(format!("{sentence:?}{whom} by {}, with {with:?}{asked}", judge.0))
     }
 
-    /// At times some site writes the lists, as one does of a scope no authority may read; the judge need not hold them.
+    /// Sometimes has a site write the lists, as for a scope that no authority may read. The judge need not hold them.
     fn ask_for_lists(&mut self, judge: NodeId, node: NodeId) -> Option<(NodeId, BTreeMap<ScopeId, EndorsementLists>)> {
         let asks = self.rng.chance(0.4);
         let by = self.pick(|mesh, site| {
@@ -121,7 +121,7 @@ impl Mesh {
         id
     }
 
-    /// Suspends an authority, or the root lifts what was said of one.
+    /// Suspends an authority, or has the root lift a suspension.
     fn suspend(&mut self, judge: NodeId, lifted: bool) -> Effects {
         let others: Vec<NodeId> = (1..=self.plan.authorities).map(NodeId).filter(|id| *id != judge).collect();
         let at = self.rng.index(others.len());
@@ -140,7 +140,7 @@ impl Mesh {
         )
     }
 
-    /// Endorses what it holds of a node, mostly of one that was ended; of the others it matters once they are.
+    /// Endorses the judge's records of a node, mostly a revoked one. For others it takes effect once they are revoked.
     fn vouch(&mut self, judge: NodeId) -> Effects {
         let ended = self.rng.chance(0.7);
         let Some(target) =
@@ -161,7 +161,7 @@ impl Mesh {
         )
     }
 
-    /// Gives a site a new grant, and mostly ends the old one: the site goes on.
+    /// Gives a site a new grant, and mostly revokes the old one. The site keeps working.
     fn renew(&mut self, judge: NodeId) -> Effects {
         let is_right = |site: &Site| site.clock_is_right && site.is_there() && !site.full;
         let sound = self.sites.get(&judge).is_some_and(is_right);
@@ -193,12 +193,12 @@ impl Mesh {
         effects
     }
 
-    /// Brings a grant to a site together with all it rests on; the grant it had.
+    /// Delivers a grant to a site with its chain. Returns the previous grant.
     fn hand_over(&mut self, node: NodeId, sheets: &[Sheet], grant: RecordId) -> Option<RecordId> {
         let site = self.sites.get_mut(&node)?;
         site.take(sheets, &mut self.checked).ok()?;
         site.disk.sync();
-        // The judge may be suspended, or ended: not now.
+        // Skip if the judge is suspended or revoked.
         site.ledger.trust().grant(&grant)?;
         site.ledger.renew(grant);
         Some(std::mem::replace(&mut site.founding.identity.grant, grant))

@@ -1,7 +1,8 @@
-//! An exchange of two sites: who they are, what each holds of the other, then one session of the real reconciliation.
+//! An exchange between two sites: identities, the position that each holds of the other, then one session of the real
+//! reconciliation.
 //!
-//! The network loses, doubles and reorders; a real connection does not. So parts are numbered and taken in order, what
-//! is doubled is dropped, and where one is lost the exchange stands still until both forget it.
+//! The simulated network loses, duplicates and reorders, unlike a real connection. So parts are numbered and processed
+//! in order, duplicates are dropped, and a loss stalls the exchange until both sides time out.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -20,16 +21,16 @@ use crate::event_log::Event;
 use crate::machine::Effect;
 use crate::network::NodeId;
 
-/// An exchange in which nothing was heard for so long is over.
+/// The idle timeout of an exchange.
 const SILENCE: Duration = Duration::from_secs(15);
 
-/// Most exchanges at once.
+/// The most concurrent exchanges.
 const MOST: usize = 12;
 
 /// Most bytes of records in one part.
 const PART: usize = 32 * 1024;
 
-/// What a scope holds.
+/// The records of a scope.
 #[derive(Debug)]
 struct Shelf {
     items: Vec<Item>,
@@ -37,7 +38,7 @@ struct Shelf {
     root: Root,
 }
 
-/// What there is to exchange at a moment.
+/// A snapshot of the records to exchange.
 #[derive(Clone, Debug)]
 pub(super) struct Snapshot {
     shelves: Rc<BTreeMap<ScopeId, Shelf>>,
@@ -85,7 +86,7 @@ impl Scopes for Snapshot {
 pub(super) struct Meeting {
     session: Option<Session>,
     snapshot: Option<Snapshot>,
-    /// What both hold.
+    /// The scopes that both sides hold.
     scopes: Vec<ScopeId>,
     sent: u32,
     heard: u32,
@@ -198,7 +199,7 @@ impl Site {
         effects
     }
 
-    /// Ends an exchange with one that is not let in, at once: what waits for an answer keeps others out.
+    /// Rejects a peer at once, since an exchange that waits for a response keeps others out.
     fn refuse(&mut self, with: (NodeId, u64)) -> Vec<Effect> {
         self.meetings.remove(&with);
         vec![send(with.0, &Wire::Refused { exchange: with.1 })]
@@ -253,7 +254,7 @@ impl Site {
         }
     }
 
-    /// Does what a session wants done; what it says goes out in one message.
+    /// Carries out a session's effects, and sends its output in one message.
     fn follow(
         &mut self,
         with: (NodeId, u64),
@@ -299,7 +300,7 @@ impl Site {
         effects
     }
 
-    /// Records as they go out. Those of this site are on its disk by then.
+    /// Encodes records for sending. This site's own are synced first.
     fn sheets(&mut self, held: Vec<StoredRecord>, effects: &mut Vec<Effect>) -> Vec<Part> {
         if self.founding.plan.safeguards.sync_before_send && !self.full {
             self.disk.sync();
@@ -310,7 +311,7 @@ impl Site {
         for held in held {
             let own = held.record.author() == key;
             if own && self.full && self.founding.plan.safeguards.sync_before_send {
-                // It may not be on the disk: it goes another time.
+                // It may not be on the disk yet, so it is sent later.
                 continue;
             }
             if own && self.founding.role == Role::Honest && self.told.insert(held.record.id()) {
@@ -339,7 +340,7 @@ impl Site {
         parts
     }
 
-    /// What a liar does to a record.
+    /// Sometimes corrupts a record, as a liar does.
     fn spoil(&mut self, sheet: &mut Sheet) {
         if !self.rng.chance(0.1) {
             return;
@@ -360,7 +361,7 @@ impl Site {
         }
     }
 
-    // Who one speaks to.
+    // Peer identity.
 
     fn card(&mut self) -> Card {
         let projects = self.snapshot();
@@ -368,7 +369,7 @@ impl Site {
         Card { life: self.ledger.next().incarnation, scopes: projects.shelves.keys().copied().collect(), chain }
     }
 
-    /// This site's grants, and those from there up to the root's.
+    /// Returns this site's grants, with their chains up to the root.
     fn chain(&self) -> Vec<Sheet> {
         let key = RecordKey::hash(&self.key().0);
         let scope = ScopeId::trust(self.ledger.mesh());
@@ -385,7 +386,7 @@ impl Site {
         chain
     }
 
-    /// Whether an exchange with that node is to be; its grants are taken in first.
+    /// Ingests a peer's grants, and returns whether to admit it to an exchange.
     fn lets_in(&mut self, peer: NodeId, card: &Card, checked: &mut Checked) -> bool {
         if self.take(&card.chain, checked).is_err() {
             return false;
@@ -412,7 +413,7 @@ impl Site {
         self.snapshot.get_or_insert_with(|| Snapshot::of(&self.ledger)).clone()
     }
 
-    /// What an honest site finds; the word of the others is worth nothing.
+    /// Logs an accusation. Only those of honest sites count.
     fn accuse(&self, peer: NodeId, why: &str) -> Effect {
         let misbehaves =
             self.founding.misbehaving.contains(&peer) || self.founding.misbehaving.contains(&self.founding.id);

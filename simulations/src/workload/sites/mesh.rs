@@ -1,4 +1,4 @@
-//! All sites of a world: how they come to be, what befalls them, what they show in the end.
+//! All sites of a world: their creation, their faults and their final state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,13 +23,13 @@ use crate::network::NodeId;
 use crate::rng::Rng;
 use crate::scenario::{FaultPlan, Scenario};
 
-/// How often a site's view is compared with the one from scratch, at a meeting.
+/// The probability that an exchange compares a site's view with one computed from scratch.
 const SAMPLED: f64 = 0.01;
 
-/// How long after healing, and before the end, sites meet as often as before. Between, once an hour.
+/// The time after healing, and before the end, in which sites sync at the usual rate. In between they sync hourly.
 const BUSY: Duration = Duration::from_secs(60);
 
-/// See the module.
+/// The sites of a world.
 #[derive(Debug)]
 pub struct Mesh {
     pub(super) plan: SitesPlan,
@@ -45,10 +45,10 @@ pub struct Mesh {
     end: Duration,
 }
 
-/// How long before the end those who misbehave do so for the last time: what they say later need not get round.
+/// Misbehaving sites go silent this long before the end, since later records might not reach all sites.
 const LAST_WORD: Duration = Duration::from_secs(60);
 
-/// What each node does to whom.
+/// The effects of each node.
 pub(super) type Effects = Vec<(NodeId, Vec<Effect>)>;
 
 pub(super) fn secret(node: NodeId) -> NodeSecret {
@@ -71,7 +71,7 @@ pub(super) fn grant(node: NodeId, issues: bool) -> Grant {
     }
 }
 
-/// Hands over what is known of trust.
+/// Copies the trust records.
 fn tell_trust(from: &Ledger, to: &mut Ledger, now: Timestamp) {
     let scope = ScopeId::trust(from.mesh());
     for (_, id) in from.set().in_scope(&scope) {
@@ -83,7 +83,8 @@ fn tell_trust(from: &Ledger, to: &mut Ledger, now: Timestamp) {
 }
 
 impl Mesh {
-    /// Makes the mesh: the root grants the authorities, they grant the sites; those that join late are not there yet.
+    /// Creates the mesh: the root issues grants to the authorities, and they to the sites. Late joiners are not
+    /// included yet.
     #[must_use]
     pub fn new(plan: SitesPlan, scenario: &Scenario, rng: Rng, clocks: BTreeMap<NodeId, SimClock>) -> Self {
         let nodes = scenario.nodes;
@@ -169,7 +170,7 @@ impl Mesh {
         self.sites.iter_mut().map(|(node, site)| (*node, site.begin_work())).collect()
     }
 
-    /// A message arrived.
+    /// Handles a message.
     pub fn on_message(&mut self, now: Duration, to: NodeId, from: NodeId, bytes: &[u8]) -> Vec<Effect> {
         let silenced = now + LAST_WORD > self.end && self.misbehaving.contains(&to);
         match self.sites.get_mut(&to).filter(|site| site.is_there()) {
@@ -179,11 +180,11 @@ impl Mesh {
         }
     }
 
-    /// A timer ended.
+    /// Handles an expired timer.
     pub fn on_timer(&mut self, now: Duration, node: NodeId, token: u64) -> Vec<Effect> {
         let interval = self.interval(now);
         let over = self.healed.is_some();
-        // Who meets once an hour would sleep through the end.
+        // A site that syncs hourly would otherwise miss the end.
         let rest = self.end.saturating_sub(BUSY * 2 + now);
         let most = if rest.is_zero() { Duration::MAX } else { rest };
         if now + LAST_WORD > self.end && self.misbehaving.contains(&node) {
@@ -219,7 +220,7 @@ impl Mesh {
         if idle { usual.max(Duration::from_secs(3600)) } else { usual }
     }
 
-    /// Something befalls a site.
+    /// Injects a fault into a site.
     pub fn befall(&mut self, mishap: Mishap) -> Effects {
         match mishap {
             Mishap::Crash(node) => self.crash(node),
@@ -289,7 +290,7 @@ impl Mesh {
     }
 
     fn die(&mut self, node: NodeId) -> Effects {
-        // The root and the authorities are looked after.
+        // The root and the authorities are exempt.
         if node.0 <= self.plan.authorities || self.honest_others(node) < 2 {
             return Vec::new();
         }
@@ -299,7 +300,7 @@ impl Mesh {
         vec![(node, vec![Effect::Log(Event::Gone { node, lost })])]
     }
 
-    /// Ordinary sites that count, but for one.
+    /// Counts the ordinary sites that must converge, excluding `but`.
     pub(super) fn honest_others(&self, but: NodeId) -> usize {
         self.sites
             .values()
@@ -307,7 +308,7 @@ impl Mesh {
             .count()
     }
 
-    /// Acknowledged records that are on nobody's disk any more can't be asked for.
+    /// Stops expecting acknowledged records that are no longer on any disk.
     pub(super) fn forget_lost(&mut self) -> Vec<String> {
         let mut held: BTreeSet<RecordId> = BTreeSet::new();
         for site in self.sites.values().filter(|site| site.counts()) {
@@ -347,7 +348,7 @@ impl Mesh {
         let mut ledger = Ledger::open(identity.clone(), [], life);
         tell_trust(&by.ledger, &mut ledger, now);
         if ledger.trust().grant(&id).is_none() {
-            // The authority's clock is wrong, or it is suspended: not now.
+            // Skip: the authority's clock is wrong, or it is suspended.
             return Vec::new();
         }
         self.settle(node, identity, ledger);
@@ -357,10 +358,10 @@ impl Mesh {
         vec![(node, effects)]
     }
 
-    /// Everything is put right, and every site is started once more.
+    /// Heals all faults, and restarts every site.
     pub fn heal(&mut self, now: Duration) -> Effects {
         self.healed = Some(now);
-        // Before it is started again: a start computes the view from scratch, and would hide what is wrong with the kept one.
+        // Check before the restart, which recomputes the view and would hide errors in the incremental one.
         let there = self.sites.values().filter(|site| site.founding.role == Role::Honest && site.is_there());
         let checked = |site: &Site| {
             (site.founding.id, vec![Effect::Log(Event::Checked { node: site.founding.id, sound: site.is_sound() })])
@@ -376,12 +377,12 @@ impl Mesh {
         effects
     }
 
-    /// What everybody shows in the end: first all of them together.
+    /// Returns the final state of all sites together, and then of each.
     #[must_use]
     pub fn show(&self) -> Vec<Event> {
         let mut union = RecordSet::default();
         let honest = || self.sites.values().filter(|site| site.counts());
-        // Whom nobody lets in can't agree: its authority was suspended by one who had not seen its grant.
+        // A site that nobody admits can't converge: its authority was suspended by one that had not seen its grant.
         let all: Vec<_> = honest().flat_map(|site| site.ledger.set().iter().cloned()).collect();
         let known = MeshTrust::evaluate(secret(NodeId(0)).key(), &all);
         let is_let_in = |site: &&Site| {
@@ -390,7 +391,7 @@ impl Mesh {
         };
         let counting: Vec<&Site> = honest().filter(is_let_in).collect();
         for held in counting.iter().flat_map(|site| site.ledger.set().iter()) {
-            // It was checked by whoever took it in.
+            // The site that ingested it has validated it.
             let _ = union.insert(held.record.clone(), held.value.clone());
         }
         let trust = MeshTrust::evaluate(secret(NodeId(0)).key(), union.iter());
@@ -445,7 +446,7 @@ impl Mesh {
 
 #[cfg(test)]
 impl Mesh {
-    /// Whom any honest site holds for two boxes under one key.
+    /// The sites that any honest site has flagged for using one key on two machines.
     pub(crate) fn flagged(&self) -> BTreeSet<NodeId> {
         let honest = || self.sites.values().filter(|site| site.counts());
         let is_flagged = |id: &NodeId| honest().any(|site| site.ledger.is_flagged(&secret(*id).key()));

@@ -1,9 +1,9 @@
-//! Sites of a mesh: each runs the real ledger and the real reconciliation, and people who use it.
+//! A workload of mesh sites with users. Each runs the real ledger and the real reconciliation.
 //!
 //! [`Mesh`] owns the sites. A site's state is its ledger in memory and its entries on a disk of which only a prefix is
-//! synced. It syncs before it acknowledges a write and before it sends a record of its own; a crash takes the rest, a
-//! restore takes more. Each of these safeguards, and of those that make sites agree, can be left out: the scenarios
-//! prove that the invariants notice.
+//! synced. It syncs before it acknowledges a write and before it sends a record of its own. A crash loses the rest, and
+//! a restore loses more. Each safeguard for durability or convergence can be disabled, and the scenarios prove that the
+//! invariants notice.
 
 mod acts;
 mod durable;
@@ -25,40 +25,40 @@ pub use mesh::Mesh;
 pub struct SitesPlan {
     /// Authorities beside the root, which is node 0.
     pub authorities: u32,
-    /// Names of projects people think of.
+    /// The number of project names that users choose from.
     pub projects: u32,
-    /// The longest time between two acts at a site.
+    /// The longest time between two user operations at a site.
     pub act_ms: u64,
-    /// The longest time between two meetings a site begins.
+    /// The longest time between two exchanges that a site starts.
     pub meet_ms: u64,
     /// The longest time between a write and its acknowledgement.
     pub ack_ms: u64,
-    /// How long a site is down after a crash.
+    /// The downtime of a site after a crash.
     pub down_ms: u64,
-    /// What sites do to be safe and to agree.
+    /// The safeguards for durability and convergence.
     #[serde(default)]
     pub safeguards: Safeguards,
 }
 
-/// Which safeguards the sites have.
+/// The sites' enabled safeguards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Safeguards {
-    /// What is acknowledged is synced before.
+    /// Writes are synced before they are acknowledged.
     pub sync_before_ack: bool,
     /// A site's own records are synced before they are sent.
     pub sync_before_send: bool,
-    /// A site begins a new life of its counter at every start.
+    /// A site starts a new incarnation at every start.
     pub life_at_start: bool,
-    /// A site that hears it is behind begins a new life.
+    /// A site that learns that it is behind starts a new incarnation.
     pub begin_when_told: bool,
-    /// Records of any age are taken in; without it, none that is older than a minute.
+    /// Records of any age are accepted. Without this, those older than 20 seconds are rejected, except trust records.
     pub take_old: bool,
-    /// Records of kinds this version does not know are taken in.
+    /// Records of unknown kinds are accepted.
     pub take_unknown: bool,
-    /// Heads are ranked by what they say; without it, by when they came.
+    /// Heads are ranked by their content. Without this, by arrival.
     pub rank_by_record: bool,
-    /// A verdict changes what was judged before.
+    /// A verdict re-evaluates earlier records.
     pub rejudge: bool,
     /// A site also shows conflicts that it won.
     pub show_won_conflicts: bool,

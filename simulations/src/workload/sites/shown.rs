@@ -1,4 +1,4 @@
-//! What a site shows, in a form that can be compared, and whether a record is accounted for in it.
+//! A comparable summary of a site's view, and the check that a record is accounted for in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ pub(super) fn short(id: &RecordId) -> String {
 }
 
 impl Shown {
-    /// What is shown of a set. With `arrivals` the head that came last is taken for the live one, which is wrong.
+    /// Summarizes a set. With `arrivals`, the head that arrived last counts as live, which is wrong on purpose.
     pub(super) fn of(
         set: &RecordSet,
         view: &View<MemoryViewStore>,
@@ -62,7 +62,7 @@ fn hex(hasher: &blake3::Hasher) -> String {
     hasher.finalize().to_hex()[..16].to_owned()
 }
 
-/// Why a record is not found although it was acknowledged; `None`: it is live, or something accounts for it.
+/// Returns the reason for which an acknowledged record is missing. `None` if it is live or accounted for.
 pub(super) fn unaccounted(
     set: &RecordSet,
     view: &View<MemoryViewStore>,
@@ -70,7 +70,7 @@ pub(super) fn unaccounted(
     judged: bool,
 ) -> Option<&'static str> {
     let Some(held) = set.get(id) else { return Some("is not there") };
-    // Of a kind nobody here knows there is nothing more to say.
+    // Nothing more can be checked for an unknown kind.
     let topic = Topic::of(&held.record).filter(|topic| topic.kind.is_known())?;
     let Some(standing) = view.kept().version(id) else { return Some("has no standing") };
     match standing.void {
@@ -93,7 +93,7 @@ pub(super) fn unaccounted(
     }
 }
 
-/// Whether a valid record follows this one, by another way than the view finds out.
+/// Whether a valid record follows this one, computed independently of the view.
 fn is_followed(set: &RecordSet, view: &View<MemoryViewStore>, topic: &Topic, id: &RecordId) -> bool {
     let versions = set.versions(&topic.scope, topic.kind, &topic.key);
     let (mut next, mut seen) = (vec![*id], BTreeSet::new());

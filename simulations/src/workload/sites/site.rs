@@ -23,22 +23,22 @@ use crate::machine::Effect;
 use crate::network::NodeId;
 use crate::rng::Rng;
 
-/// Without the safeguard, what is older than this is not taken in.
+/// Without the safeguard, older records are rejected.
 const HORIZON_MS: u64 = 20_000;
 
-/// How a site behaves.
+/// The behaviour of a site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Honest,
-    /// Sends nonsense now and then.
+    /// Sometimes sends garbage.
     Liar,
-    /// Answers nothing.
+    /// Never responds.
     Silent,
-    /// Two boxes under one key.
+    /// Two machines with one key.
     Equivocator,
 }
 
-/// What a timer is for.
+/// The purpose of a timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Timer {
     Meet,
@@ -47,24 +47,24 @@ pub(super) enum Timer {
     Restart,
 }
 
-/// What a site is made of.
+/// The initial configuration of a site.
 pub(super) struct Founding {
     pub(super) id: NodeId,
     pub(super) role: Role,
     pub(super) plan: SitesPlan,
     pub(super) keys: Arc<[NodeKey]>,
-    /// Who is meant to do wrong; nothing here acts on it.
+    /// The sites that misbehave on purpose. No behaviour here depends on it.
     pub(super) misbehaving: Arc<BTreeSet<NodeId>>,
     pub(super) clock: SimClock,
     pub(super) identity: Identity,
 }
 
-/// See the module.
+/// A simulated site.
 pub(super) struct Site {
     pub(super) founding: Founding,
     pub(super) rng: Rng,
     pub(super) ledger: Ledger,
-    /// The other box of an equivocator.
+    /// The second machine of an equivocator.
     pub(super) twin: Option<Ledger>,
     pub(super) disk: Durable,
     pub(super) up: bool,
@@ -74,23 +74,23 @@ pub(super) struct Site {
     pub(super) full: bool,
     pub(super) clock_is_right: bool,
     must_step_back: bool,
-    /// Nobody writes here any more.
+    /// Whether users have stopped writing here.
     pub(super) quiet: bool,
     /// Counts starts of the process.
     pub(super) start: u64,
-    /// What waits to be acknowledged.
+    /// Writes that await acknowledgement.
     pub(super) pending: BTreeMap<u64, Vec<RecordId>>,
     pub(super) next_pending: u64,
-    /// What was acknowledged, ever.
+    /// All records ever acknowledged.
     pub(super) acked: BTreeSet<RecordId>,
-    /// Own records the log knows to have been sent.
+    /// Own records that have been logged as sent.
     pub(super) told: BTreeSet<RecordId>,
     pub(super) meetings: BTreeMap<(NodeId, u64), Meeting>,
-    /// In which order records came: what must not matter.
+    /// The arrival order of records, which must not matter.
     pub(super) arrivals: BTreeMap<RecordId, u64>,
-    /// The view of a site that does not judge again.
+    /// The view of a site that does not re-evaluate records after a verdict.
     pub(super) stale: Option<View<MemoryViewStore>>,
-    /// What there is to exchange, as long as nothing changes.
+    /// The cached records to exchange, valid until something changes.
     pub(super) snapshot: Option<Snapshot>,
 }
 
@@ -101,7 +101,7 @@ impl fmt::Debug for Site {
 }
 
 impl Site {
-    /// A site that knows these records, durably.
+    /// Creates a site that holds these records durably.
     pub(super) fn new(founding: Founding, rng: Rng, ledger: Ledger) -> Self {
         let stale = (!founding.plan.safeguards.rejudge)
             .then(|| View::from_scratch(*ledger.mesh(), ledger.set(), ledger.trust()));
@@ -152,13 +152,13 @@ impl Site {
         self.founding.identity.secret.key()
     }
 
-    /// Puts on the disk what the ledger wants there, as one transaction.
+    /// Appends the ledger's pending entries to the disk as one transaction.
     pub(super) fn keep(&mut self) {
         let entries = self.ledger.entries();
         self.disk.append(entries);
     }
 
-    /// What has come into the set.
+    /// Registers records that have entered the set.
     pub(super) fn came(&mut self, ids: &[RecordId]) {
         self.snapshot = None;
         for id in ids {
@@ -196,9 +196,9 @@ impl Site {
         vec![self.wake_in(meet, Timer::Meet, 0), self.wake_in(act, Timer::Act, 0)]
     }
 
-    // Records that come in.
+    // Incoming records.
 
-    /// Takes in what a peer sent; an error says what is wrong with it.
+    /// Ingests the records that a peer sent. An error describes the invalid one.
     pub(super) fn take(&mut self, sheets: &[Sheet], checked: &mut Checked) -> Result<(), String> {
         for sheet in sheets {
             let record = checked.open(sheet).map_err(|malformed| malformed.to_string())?;
@@ -223,21 +223,21 @@ impl Site {
         (old && !safeguards.take_old) || (unknown && !safeguards.take_unknown)
     }
 
-    /// Takes in what has waited long enough, and keeps all that is new.
+    /// Ingests the records that have waited long enough, and stores all new entries.
     pub(super) fn wake(&mut self) {
         let woken = if self.full { Vec::new() } else { self.ledger.wake(self.now()) };
         self.came(&woken);
         self.keep();
     }
 
-    // Lives.
+    // Incarnations.
 
-    /// A fresh life of the counter.
+    /// Draws a new incarnation.
     pub(super) fn fresh(&mut self) -> Incarnation {
         Incarnation(self.rng.next_u64())
     }
 
-    /// Begins a new life when this one can't go on.
+    /// Starts a new incarnation if the current one can't continue.
     pub(super) fn begin_if_behind(&mut self) -> Vec<Effect> {
         if self.founding.role != Role::Honest
             || !self.founding.plan.safeguards.begin_when_told
@@ -253,14 +253,14 @@ impl Site {
 
     // Crashes.
 
-    /// Goes down; what is on the disk is for the caller to spoil.
+    /// Stops the site. The caller decides what the disk loses.
     pub(super) fn go_down(&mut self) -> Vec<Effect> {
         self.up = false;
         self.forget();
         vec![self.wake_in(Duration::from_millis(self.founding.plan.down_ms), Timer::Restart, 0)]
     }
 
-    /// Loses what is in memory alone.
+    /// Drops the state in memory.
     fn forget(&mut self) {
         self.start += 1;
         self.meetings.clear();
@@ -270,7 +270,7 @@ impl Site {
         self.snapshot = None;
     }
 
-    /// Starts again on what is on the disk.
+    /// Restarts from the disk.
     pub(super) fn open(&mut self) -> Vec<Effect> {
         self.read_disk();
         self.up = true;
@@ -291,7 +291,7 @@ impl Site {
         effects
     }
 
-    /// It is back.
+    /// Ends an absence.
     pub(super) fn come_back(&mut self) -> Vec<Effect> {
         let was_away = std::mem::take(&mut self.away);
         if !was_away || !self.is_there() {
@@ -302,7 +302,7 @@ impl Site {
         effects
     }
 
-    /// It goes away: as one whose network is unplugged and that nobody uses.
+    /// Starts an absence, without network or users.
     pub(super) fn go_away(&mut self) {
         self.away = true;
         if self.up {
@@ -312,7 +312,7 @@ impl Site {
         self.pending.clear();
     }
 
-    /// Goes on as if nothing had happened, in the state of the disk.
+    /// Continues from the state on the disk, without noticing the revert.
     pub(super) fn revert(&mut self) -> Vec<Effect> {
         self.forget();
         self.read_disk();
@@ -332,7 +332,7 @@ impl Site {
 
     // Clocks.
 
-    /// The clock is right again: what was written in its future is written again.
+    /// Corrects the clock, and rewrites the records that were dated in the future.
     pub(super) fn put_right(&mut self) -> Vec<Effect> {
         self.founding.clock.set_skew_ms(0);
         self.must_step_back |= !std::mem::replace(&mut self.clock_is_right, true);
@@ -381,7 +381,7 @@ impl Site {
         own.map(|held| (held.record.time(), held.record.id())).collect()
     }
 
-    // What it shows.
+    // The view.
 
     pub(super) fn view(&self) -> &View<MemoryViewStore> {
         self.stale.as_ref().unwrap_or_else(|| self.ledger.view())
@@ -392,7 +392,7 @@ impl Site {
         Shown::of(self.ledger.set(), self.view(), arrivals)
     }
 
-    /// Whether the kept view is the one of all records.
+    /// Whether the incremental view equals the one computed from scratch.
     pub(super) fn is_sound(&self) -> bool {
         match &self.stale {
             Some(stale) => {

@@ -1,4 +1,4 @@
-//! Acts of trust, as a site writes them: verdicts with their lists, endorsements, suspensions, farewells.
+//! The trust records that a site writes: verdicts with their lists, endorsements, suspensions and farewells.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,14 @@ use protocol::trust::{
 use super::site::Site;
 use super::wire::Sheet;
 
-/// What is done to a site.
+/// The kind of a revocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sentence {
-    /// It is over, and what it wrote stands, up to its own farewell if it bade one.
+    /// The site is retired. Its records stay valid, up to its farewell if it wrote one.
     Retire(Option<RecordId>),
-    /// What stands is what the authority has seen.
+    /// Only the records that the authority has seen stay valid.
     Narrow,
-    /// What stands is endorsed: most of what the authority has seen.
+    /// Only endorsed records stay valid: most of those that the authority has seen.
     Compromise,
 }
 
@@ -49,7 +49,8 @@ impl Site {
         self.ledger.revoke(&Revocation::new(target, verdict), "admin", now).map(drop)
     }
 
-    /// Endorses most of what it holds of a node, in every scope; by right, or because a verdict is to ask for it.
+    /// Endorses most of its records of a node in every scope, either by its own right or at the request of a coming
+    /// verdict.
     pub(super) fn endorse_most(
         &mut self,
         node: NodeKey,
@@ -83,7 +84,7 @@ impl Site {
         Ok(scopes)
     }
 
-    /// The last place this site holds of each life of a node.
+    /// Returns the last position that this site holds of each incarnation of a node.
     fn last_places(&self, node: &NodeKey) -> Vec<Position> {
         let mut last: BTreeMap<Incarnation, u64> = BTreeMap::new();
         for held in self.ledger.set().iter().filter(|held| held.record.author() == *node) {
@@ -95,27 +96,27 @@ impl Site {
         last.into_iter().map(|(incarnation, seq)| Position { incarnation, seq }).collect()
     }
 
-    /// Suspends another authority, or, for the root, speaks.
+    /// Suspends another authority or, at the root, may lift a suspension.
     pub(super) fn suspend(&mut self, node: NodeKey, lifted: bool) -> Result<(), WriteError> {
         let last = self.last_places(&node);
         let now = self.now();
         self.ledger.suspend(&Suspension { node, lifted, last }, "admin", now).map(drop)
     }
 
-    /// Everything it knows of trust, to be handed over.
+    /// Encodes all its trust records for sending.
     pub(super) fn sheets_of_trust(&self) -> Vec<Sheet> {
         let scope = ScopeId::trust(self.ledger.mesh());
         self.ledger.set().in_scope(&scope).filter_map(|(_, id)| Some(Sheet::of(&self.ledger.set().get(&id)?))).collect()
     }
 
-    /// Says how far its own records go, as the last thing it writes.
+    /// Writes a farewell as its last record, which states its final positions.
     pub(super) fn say_farewell(&mut self) -> Option<RecordId> {
         let last = self.last_places(&self.key());
         let now = self.now();
         self.ledger.bid_farewell(&Farewell { last }, "admin", now).ok()
     }
 
-    /// What it wrote since that place is here and on the disk.
+    /// Registers and syncs the records that it wrote since `from`.
     pub(super) fn keep_since(&mut self, from: Position) {
         let key = self.key();
         let places = from.seq..self.ledger.next().seq;

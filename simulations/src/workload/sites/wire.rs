@@ -1,4 +1,4 @@
-//! What sites send each other: an opening that names whom one speaks to, then numbered parts of one exchange.
+//! The messages between sites: a handshake that identifies the peer, then the numbered parts of one exchange.
 
 use std::collections::BTreeMap;
 
@@ -6,15 +6,15 @@ use protocol::canonical;
 use protocol::record::{Incarnation, MalformedRecord, Position, Record, ScopeId, StoredRecord, UnverifiedRecord};
 use serde::{Deserialize, Serialize};
 
-/// A record with its value, as it travels.
+/// An encoded record with its value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Sheet {
     pub(super) record: Vec<u8>,
     pub(super) value: Option<Vec<u8>>,
 }
 
-/// What a site says of itself when it meets another: its present life, its projects, and all its grants with those they rest
-/// on: which of them counts for the other, it can't know.
+/// A site's self-description in the handshake: its incarnation, its projects, and all its grants with their chains,
+/// since it can't know which one the peer accepts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Card {
     pub(super) life: Incarnation,
@@ -25,9 +25,9 @@ pub(super) struct Card {
 /// A piece of an exchange.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Part {
-    /// The greatest place held of the receiver's life.
+    /// The highest position held of the receiver's incarnation.
     Yours(Option<Position>),
-    /// For the session.
+    /// A message of the reconciliation session.
     Message(Vec<u8>),
     /// Records.
     Records(Vec<Sheet>),
@@ -38,11 +38,11 @@ pub(super) enum Part {
 pub(super) enum Wire {
     /// Opens an exchange.
     Hello { exchange: u64, card: Card },
-    /// Takes it up.
+    /// Accepts the exchange.
     Welcome { exchange: u64, card: Card, yours: Option<Position> },
-    /// Won't: the connection is closed.
+    /// Rejects the exchange and closes the connection.
     Refused { exchange: u64 },
-    /// Goes on, in the order of `n`, each side counting its own.
+    /// Continues the exchange in the order of `n`, which each side counts separately.
     Parts { exchange: u64, n: u32, parts: Vec<Part> },
 }
 
@@ -62,12 +62,13 @@ impl Sheet {
     }
 }
 
-/// Records whose signature was checked, by the hash of their bytes: all sites of a world check alike, so once is enough.
+/// A cache of records with a verified signature, by the hash of their bytes. All sites of a world verify alike, so once
+/// is enough.
 #[derive(Debug, Default)]
 pub(super) struct Checked(BTreeMap<[u8; 32], Record>);
 
 impl Checked {
-    /// What a receiver makes of a sheet.
+    /// Parses and validates an encoded record.
     pub(super) fn open(&mut self, sheet: &Sheet) -> Result<Record, MalformedRecord> {
         let hash = *blake3::hash(&sheet.record).as_bytes();
         let record = match self.0.get(&hash) {

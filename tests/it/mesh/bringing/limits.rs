@@ -77,7 +77,7 @@ fn windows_and_schedules_hold_bytes_back_but_not_a_pull() {
     let row = until_state(&hub, "slow", "shop", "waiting_for_window");
     assert!(row["until"] == opens && row["held"] == 2 && row["wanted"] == 3, "{row}");
 
-    // A start by hand takes what was pushed until then.
+    // A manual start covers the images pushed until then.
     let first = image(&web, "library/batch", "1", 200_000);
     let schedule = format!("0 {} * * *", (hour + 3) % 24);
     said(&hub, &["policy", "create", "batch", "--to", "shop", "--repository", "batch", "--schedule", &schedule]);

@@ -1,4 +1,4 @@
-//! Sites bring what replication policies want: on real nodes, with faults, windows and budgets.
+//! Replication by policy on real nodes, with faults, windows and budgets.
 
 mod limits;
 mod regions;

@@ -41,7 +41,7 @@ fn each_region_keeps_two_copies_through_changes_of_its_sites() {
         let sources: Vec<_> = downloads.filter_map(|one| Some(one["origin"]["name"].as_str()?.to_owned())).collect();
         assert_eq!(sources.len(), 2, "{sources:?}");
     }
-    // A site that takes long to answer is passed over, so on a loaded machine some layers may cross twice.
+    // A slow site is skipped, so on a loaded machine some layers may cross twice.
     let from_near = |name: &str| {
         let mut all = images.iter().flat_map(|image| transfers(&sites[name], &image.layers[0]));
         all.any(|one| one["origin"]["name"].as_str().is_some_and(|source| source.starts_with("us-")))
@@ -68,7 +68,7 @@ fn each_region_keeps_two_copies_through_changes_of_its_sites() {
     wait::until("the revocation", SOON, || settled(&hub, POLICY).iter().all(|row| row["site"] != "us-3").then_some(()));
     timed("revoked", &sites, &images);
 
-    // The next in rank stand in for a site that stays away.
+    // The next sites in rank replace one that stays offline.
     run(&hub, "settings set replication_grace_seconds=1");
     let busiest = settled(&hub, POLICY).into_iter().filter(|row| row["region"] == "eu" && row["site"] != "eu-1");
     let gone = busiest.max_by_key(|row| row["wanted"].as_u64()).unwrap()["site"].as_str().unwrap().to_owned();

@@ -1,4 +1,4 @@
-//! Images come whole and stay whole, whatever happens to others.
+//! Replicated images arrive complete and stay complete, whatever happens to others.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Sites that follow each other by bundles alone.
+//! Sites that sync by bundles alone.
 
 mod refusals;
 mod rounds;
@@ -72,7 +72,7 @@ fn layered(node: &TestNode, repository: &str, tag: &str, base: &[u8], seed: &str
     PushedImage { digest: digest_of(&manifest), manifest, config, layers: vec![base.to_vec(), own] }
 }
 
-/// Checks that a site gives an image with all its bytes to anybody.
+/// Checks that a site serves an image with all its bytes to an anonymous client.
 #[track_caller]
 fn serves(node: &TestNode, repository: &str, reference: &str, image: &PushedImage) {
     let web = node.web();

@@ -1,4 +1,4 @@
-//! Files that are refused, and imports that are cut.
+//! Rejected files and interrupted imports.
 
 use std::io::{Read, Write};
 
@@ -139,7 +139,7 @@ fn corrupted_truncated_forged_and_replayed_bundles_are_refused_and_change_nothin
     serves(&shop, "library/app", "1", &image);
     refuses(&shop, &good, "already imported");
 
-    // What a revoked site exports is refused wherever the revocation is known, and it gets nothing.
+    // A revoked site's exports are rejected wherever the revocation is known, and it gets nothing.
     let stolen = read(export(&kiosk, folder, "stolen", &["--since", &name_of(&hq)]));
     said(&hq, &["mesh", "revoke", "kiosk", "--yes"]);
     refuses(&hq, &stolen, "revoked");

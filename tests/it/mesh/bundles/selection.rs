@@ -1,4 +1,4 @@
-//! What a bundle holds, and what it keeps back.
+//! The content that a bundle includes and withholds.
 
 use serde_json::json;
 use tests::clients::Client;
@@ -54,7 +54,7 @@ fn a_bundle_keeps_back_other_projects_and_bytes_of_other_regions() {
     let till = shop.web().signed_in(robot["name"].as_str().unwrap(), robot["secret"].as_str().unwrap());
     till.get("/v2/").expect(200);
 
-    // Without a receiver the file has what was asked for, and the importer takes what it may.
+    // Without a receiver the file has all requested content, and the importer takes the part that it may hold.
     let (any, report) = export(&hq, folder, "any", &["--images", "vaultproject/plans", "library/resident"]);
     assert_eq!(report["receiver"], json!(null));
     assert!(contains(&any, b"vaultproject") && !contains(&any, b"shop-music") && !contains(&any, b"till"));

@@ -1,4 +1,4 @@
-//! When a tag is served at an earlier version, when it is not, and who is told.
+//! The conditions under which a tag is served at an earlier version, and how that is reported.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What the stories of the page share: two sites, an outage between them, and commands taken from the page.
+//! Helpers for the tests of the page: two sites, an outage between them, and commands taken from the page.
 
 use serde_json::Value;
 use tests::image::digest_of;
@@ -9,7 +9,7 @@ use tests::wait;
 use super::{PAGE, commands};
 use crate::mesh::{SOON, invite, said, setup, until_administered};
 
-/// Lets in an authority, at which the administrator can log in.
+/// Joins an authority, at which the administrator can log in.
 pub(in crate::mesh) fn authority(first: &TestNode, name: &str, skew: i64) -> TestNode {
     let mut node = TestNode::with(Setup { skew, ..setup(Some(invite(first, name, &["--authority"]))) });
     node.setup_mut().environment.clear();
@@ -31,7 +31,7 @@ pub(in crate::mesh) fn agree(one: &TestNode, other: &TestNode) {
     wait::until("the same records at both sites", SOON, || (records(one) == records(other)).then_some(()));
 }
 
-/// Acts at one site and later at the other, each time while the other is down. Then they meet again.
+/// Acts at one site and later at the other, each time while the other is down. Then they reconnect.
 pub(in crate::mesh) fn apart<A, B>(
     one: &mut TestNode,
     earlier: impl FnOnce(&TestNode) -> A,

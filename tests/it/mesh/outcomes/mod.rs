@@ -1,5 +1,5 @@
-//! "What happens when" of `docs/consistency.md`. `rows.txt` names the test of each row, and this file checks that table.
-//! The stories that belong to no other subject are beside it.
+//! The table "What happens when" of `docs/consistency.md`. `rows.txt` names the test of each row, and this file checks
+//! that table. The submodules have the tests that belong to no other subject.
 
 mod collisions;
 pub(super) mod kit;

@@ -85,7 +85,7 @@ impl Table {
         }
     }
 
-    /// The lines in which sites have come to suspect others since their logs had these lengths.
+    /// Returns the log lines after the offsets `since` in which a site suspects another.
     fn suspicions(&self, since: [usize; 2]) -> Vec<String> {
         let is_suspicion = |line: &&str| line.contains("sent invalid data") || line.contains("sent the wrong blob");
         let lines = |(site, from): (&Site, usize)| {
@@ -104,7 +104,7 @@ impl Table {
 
     /// Lets a pull run up to an offset, and slows it again.
     fn advance(&self, pull: &mut Pull<'_>, offset: usize) {
-        // The last stretch is slower, so that little is under way beyond the offset.
+        // The last stretch is slower, so that little is in flight beyond the offset.
         for (shape, end) in [(line(), offset.saturating_sub(MIB / 2)), (Shape { rate: 4_000_000, ..line() }, offset)] {
             self.source.host.link().shape(shape);
             pull.read_to(end).unwrap();
@@ -116,7 +116,7 @@ impl Table {
     fn pull_until<'a>(&self, layer: &'a Layer, role: Role, fault: Fault, offset: usize) -> Pull<'a> {
         match (fault, role) {
             (Fault::Lies, Role::Source) => {
-                // The answer must begin before the byte is met, or the hub would not have its copy yet.
+                // The response must begin before the byte is reached, or the hub would not have its copy yet.
                 flip(&layer.file(&self.source), offset.max(2 * GROUP));
                 self.begin(&self.client, layer)
             }

@@ -1,4 +1,4 @@
-//! The parts that these stories share: images of one layer, a client that reads step by step, and views of a site.
+//! Helpers for these tests: images of one layer, a client that reads step by step, and views of a site.
 
 use std::fs::File;
 use std::io::Read;

@@ -1,6 +1,6 @@
 //! Blob transfers among real sites: faults, one copy per uplink, rights and limits at each hop, and repair.
 //!
-//! No story asserts a speed. A link is slowed to a trickle while a story needs a transfer to stay where it is.
+//! No test asserts a speed. A link is slowed to a trickle while a test needs a transfer to stay where it is.
 
 mod faults;
 mod kit;

@@ -29,7 +29,7 @@ fn interrupted(hub: &mut Site, shop: &Site, layer: &Layer, interrupt: impl FnOnc
     assert!(moved < SIZE + MIB, "{moved} bytes moved");
 }
 
-/// Checks that a download does not end for so long.
+/// Checks that a download keeps running for `seconds`.
 fn keeps_waiting(shop: &Site, layer: &Layer, seconds: u64) {
     let ended = wait::within(Duration::from_secs(seconds), || {
         Some(layer.transfers(shop, shop)).filter(|transfers| transfers[0]["outcome"] != "running")
@@ -48,7 +48,7 @@ fn a_pull_survives_a_cut_and_a_restart_of_its_source() {
         shop.host.link().cut();
         hub.node.kill9();
         hub.node.restart();
-        // Longer than a silence and a dial.
+        // Longer than the silence timeout plus a dial.
         keeps_waiting(&shop, &layer, 10);
         shop.host.link().heal();
     });
@@ -91,7 +91,7 @@ fn without_a_sound_holder_the_client_gets_an_error() {
 
     flip(&damaged.file(&shop), SIZE / 2);
     Pull::start(&hub, &damaged).finish().unwrap_err();
-    // The holder is told, and stops offering its copy. It may be repaired, so the answer is no 404.
+    // The holder is notified, and stops offering its copy. It may be repaired, so the response is not a 404.
     let refusal = wait::until("an error with a status", SOON, || {
         Some(Pull::start(&hub, &damaged).finish().unwrap_err()).filter(|why| !why.starts_with("broke off"))
     });

@@ -1,4 +1,4 @@
-//! The ways of a blob beyond one uplink: through sites in between, and by referral from a busy source.
+//! The routes of a blob beyond one uplink: through intermediate sites, and by referral from a busy source.
 
 use std::thread;
 

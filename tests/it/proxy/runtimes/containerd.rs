@@ -1,4 +1,4 @@
-//! containerd, by `hosts.toml`: as the kubelet has it pull, and by its own command line.
+//! containerd with `hosts.toml`: pulls by the kubelet's interface, and by its own command line.
 
 use tests::clients::Client;
 use tests::containerd::{Containerd, PROGRAMS};
@@ -6,7 +6,7 @@ use tests::containerd::{Containerd, PROGRAMS};
 use super::site::said;
 use super::{Runtime, Site, outcome, story};
 
-/// What the how-to has in containerd's configuration.
+/// The line that the how-to puts into containerd's configuration.
 const LOOKS_THERE: &str = "config_path = \"/etc/containerd/certs.d\"";
 
 struct Kubelet {

@@ -14,7 +14,7 @@ const PLATFORMS: [&str; 2] = ["amd64", "arm64"];
 
 /// An image at the upstream.
 pub(super) struct Image {
-    /// As people call it.
+    /// Its name, as users write it.
     pub(super) name: String,
     /// The digest of its index.
     pub(super) digest: String,
@@ -40,7 +40,7 @@ fn layer(name: &str, content: &[u8]) -> Vec<u8> {
     tar.into_inner().expect("memory takes it")
 }
 
-/// Pushes an image whose largest layer has about so many bytes, and is another for another size.
+/// Pushes an image whose largest layer has about `size` bytes. That layer's content differs by size.
 pub(super) fn push(web: &Web, repository: &str, tag: &str, size: usize) -> Image {
     let largest = layer("cargo", &noise(size, size as u64));
     push::blob(web, repository, &largest);

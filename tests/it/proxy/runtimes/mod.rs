@@ -1,6 +1,7 @@
-//! Real container runtimes pull from "Docker Hub" through a node, set up by the commands of the how-to, on good lines and bad.
+//! Real container runtimes pull from "Docker Hub" through a node, set up by the commands of the how-to, on good lines
+//! and bad.
 //!
-//! `tests/run` picks these stories by their names: they need engines, and run among the clients.
+//! `tests/run` selects these tests by name: they need engines, and run among the clients.
 
 mod containerd;
 mod docker;
@@ -20,16 +21,16 @@ use tests::{push, wait};
 use image::{Image, other_platform};
 use site::Site;
 
-/// For half an image on a line of a few MiB a second, on two busy cores.
+/// The timeout for half an image on a line of a few MiB a second, on two busy cores.
 const SOON: Duration = Duration::from_secs(120);
 const MIB: usize = 1 << 20;
 
-/// A runtime of a machine in the site. Images have the names that people give them: `docker.io/library/boat:1`.
+/// A runtime on a machine in the site. Images have their usual names: `docker.io/library/boat:1`.
 trait Runtime: Sync {
-    /// Pulls; else what it says.
+    /// Pulls an image. The error is the runtime's output.
     fn pull(&self, image: &str) -> Result<(), String>;
 
-    /// What it says about an image; its digest at the registry is somewhere in it.
+    /// Returns the runtime's description of an image, which contains its digest at the registry.
     fn describe(&self, image: &str) -> String;
 
     /// Deletes an image and all that came with it.
@@ -49,7 +50,7 @@ trait Runtime: Sync {
     }
 }
 
-/// Whatever takes the commands of docker, podman too.
+/// A runtime with docker's commands, including podman.
 struct Docker(Client);
 
 impl Runtime for Docker {
@@ -70,7 +71,7 @@ fn outcome(finished: Finished) -> Result<(), String> {
     if finished.succeeded() { Ok(()) } else { Err(finished.everything()) }
 }
 
-/// A day of a runtime that pulls through the node of its site.
+/// Runs all checks for a runtime that pulls through the node of its site.
 fn story(site: &mut Site, runtime: &dyn Runtime) {
     let first = cold_and_warm(site, runtime);
     nothing_of_the_node_itself(site, runtime);
@@ -79,7 +80,7 @@ fn story(site: &mut Site, runtime: &dyn Runtime) {
     without_the_upstream(site, runtime, &first);
 }
 
-/// The first pull takes from upstream what this platform needs, once; the second takes nothing.
+/// The first pull fetches this platform's content from upstream once. The second fetches nothing.
 fn cold_and_warm(site: &Site, runtime: &dyn Runtime) -> Image {
     let image = site.has_at_hub("1", 4 * MIB);
     runtime.pulls(&image);
@@ -94,13 +95,13 @@ fn cold_and_warm(site: &Site, runtime: &dyn Runtime) -> Image {
     image
 }
 
-/// A mirror of Docker Hub gives nothing else, whatever it is called.
+/// A mirror of Docker Hub serves no local image, whatever its name.
 fn nothing_of_the_node_itself(site: &Site, runtime: &dyn Runtime) {
     push::image(&site.node.admin(), "library/till", "1", "ours");
     runtime.pull("docker.io/library/till:1").unwrap_err();
 }
 
-/// An upstream that wants fewer requests is waited for.
+/// The node waits and retries when the upstream limits its rate.
 fn asked_too_often(site: &Site, runtime: &dyn Runtime) {
     let image = site.has_at_hub("2", MIB);
     site.uplink.becomes(Line::Limited(2));
@@ -115,7 +116,7 @@ fn killed_in_the_middle(site: &mut Site, runtime: &dyn Runtime) {
     let uploads = site.node.data().join("uploads");
     thread::scope(|scope| {
         let pulling = scope.spawn(|| runtime.pull(&image.name));
-        // On the line there may be more of it, which nobody has yet.
+        // More of it may be in flight.
         wait::until("half of the layer to be on the disk", SOON, || {
             let files = fs::read_dir(&uploads).ok()?;
             let longest = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).max()?;
@@ -133,7 +134,7 @@ fn killed_in_the_middle(site: &mut Site, runtime: &dyn Runtime) {
     assert!(rest < 8 * MIB, "{rest} bytes came after the first 6 MiB of 12");
 }
 
-/// What is here is served though the upstream is to be asked about each tag, and gives no answer or a bad one.
+/// Cached content is served even if each tag must be checked upstream, and the upstream fails or does not respond.
 fn without_the_upstream(site: &Site, runtime: &dyn Runtime, image: &Image) {
     site.printed("portolan project set hub", &["proxy_cache_freshness=upstream-first"]);
     for line in [Line::Stalled, Line::Cut, Line::Limited(u32::MAX)] {

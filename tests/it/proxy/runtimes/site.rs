@@ -1,7 +1,7 @@
-//! A site with a node that stands for Docker Hub, and a machine whose runtime is to pull through it.
+//! A site with a node that proxies Docker Hub, and a machine whose runtime pulls through it.
 //!
-//! The site is a network of its own: there is a loopback and one way out, at whose end Debian's `docker-registry` plays
-//! Docker Hub. So whatever a runtime gets came through the node. Everything is set up by the commands of the how-to.
+//! The site is its own network, with a loopback and one uplink, at whose end Debian's `docker-registry` plays Docker
+//! Hub. So everything that a runtime gets came through the node. The commands of the how-to set it all up.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,17 +16,17 @@ use tests::uplink::Uplink;
 use super::super::Upstream;
 use super::image::{self, Image};
 
-/// What a new user reads.
+/// The text of the how-to.
 const HOW_TO: &str = include_str!("../../../../docs/how-to/proxy-cache.md");
-/// What it says for the Docker daemon's sake.
+/// The how-to's listener configuration for the Docker daemon.
 const LISTENER: &str = "[mirror]\nlisten = \"127.0.0.1:5005\"\n";
 
-/// See the module.
+/// A site with a node and a machine.
 pub(super) struct Site {
     pub(super) node: TestNode,
     pub(super) uplink: Uplink,
     pub(super) hub: Upstream,
-    /// Where the file system of the runtime begins, as far as it matters here.
+    /// The root of the runtime's file system, as far as these tests use it.
     machine: TempDir,
     had: BTreeMap<PathBuf, String>,
 }
@@ -78,7 +78,7 @@ impl Site {
         assert_ne!(self.files(), self.had, "something was written");
     }
 
-    /// Takes that back; then the machine has the files it had.
+    /// Undoes the setup, and checks that the machine has its original files.
     #[track_caller]
     pub(super) fn take_back(&self, runtime: &str) {
         self.node
@@ -92,7 +92,7 @@ impl Site {
         self.machine.path().join(path)
     }
 
-    /// Puts an image for two platforms at Docker Hub, with a largest layer of so many bytes.
+    /// Pushes an image for two platforms to Docker Hub, with a largest layer of `size` bytes.
     pub(super) fn has_at_hub(&self, tag: &str, size: usize) -> Image {
         image::push(&self.hub.web(), "library/boat", tag, size)
     }
@@ -112,7 +112,7 @@ impl Site {
     }
 }
 
-/// Something the how-to says.
+/// Asserts that the how-to contains `text`, and returns it.
 #[track_caller]
 pub(super) fn said(text: &str) -> &str {
     assert!(HOW_TO.contains(text), "the how-to does not say `{text}`");
