@@ -1,8 +1,8 @@
-//! Wires the rooms together: the only file that sees everything.
+//! Wires the modules together: the only file that depends on all of them.
 //!
-//! Start: ports taken, data directory and its lock, storage (recovered), accounts, rules, then ready. Stop: not ready
-//! any more, no new connections, running requests finish or their time is over, workers end, events reach the audit log,
-//! storage closes. A second signal does not wait.
+//! Startup: bind the ports, lock the data directory, recover storage, load accounts and rules, then report ready.
+//! Shutdown: report not ready, accept no new connections, let running requests finish or time out, stop the workers,
+//! flush events to the audit log, close storage. A second signal aborts without waiting.
 
 mod earlier;
 mod ground;
@@ -71,16 +71,16 @@ pub use ground::Ground;
 pub use recovery::rebuild_index;
 pub use sites::{MeshStart, join_mesh};
 
-/// Where the operator sets the administrator's password.
+/// The environment variable with the administrator's password.
 const PASSWORD_VARIABLE: &str = "PORTOLAN_ADMIN_PASSWORD";
 
-/// How the name begins under which a rebuild keeps the metadata it replaced.
+/// The file name prefix under which a rebuild keeps the metadata it replaced.
 const SET_ASIDE: &str = "meta.redb.before-";
 
 /// Longest wait for background work to end after the last request.
 const WORKERS_END: Duration = Duration::from_secs(20);
 
-/// The world a node lives in.
+/// A node's environment: file system, clock and randomness.
 #[derive(Clone, Debug)]
 pub struct World {
     /// The disk.
@@ -92,17 +92,17 @@ pub struct World {
 }
 
 impl World {
-    /// The real one.
+    /// The real environment.
     #[must_use]
     pub fn real() -> Self {
         Self { fs: Arc::new(RealDisk), clock: Arc::new(RealClock::new()), entropy: Arc::new(RealEntropy) }
     }
 }
 
-/// Why a node did not start, or did not end in order.
+/// A failure to start a node, or to shut it down cleanly.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// Content without its index: an empty one beside it would take every blob for an orphan.
+    /// Content exists without its index. An empty index would treat every blob as an orphan.
     #[error(
         "the data directory {0} holds content and no metadata (meta.redb): put it back, or run `portolan \
          rebuild-index`, which starts from the newest snapshot and the blobs"
@@ -114,13 +114,13 @@ pub enum ServeError {
          same --data"
     )]
     Locked(String),
-    /// The data directory.
+    /// The data directory is unusable.
     #[error("the data directory {0} can't be used: {1}")]
     Data(String, io::Error),
-    /// A directory with what others put there.
+    /// The directory holds foreign files.
     #[error("{0} holds {1:?}, which is not a Portolan file: use an empty or new directory (--data DIR)")]
     Foreign(String, String),
-    /// A directory with a part of a back-up.
+    /// The directory holds a partly restored back-up.
     #[error("a restore into {0} did not finish: run `portolan restore FILE` again, or empty the directory")]
     UnfinishedRestore(String),
     /// The metadata.
@@ -138,7 +138,7 @@ pub enum ServeError {
     /// The accounts.
     #[error("the accounts can't be opened: {0}")]
     Auth(#[from] AuthError),
-    /// Who and what is governed.
+    /// The directory of governed state.
     #[error("accounts, projects and settings can't be read: {0}")]
     Directory(#[from] DirectoryError),
     /// The store.
@@ -156,12 +156,12 @@ pub enum ServeError {
     /// The logs.
     #[error(transparent)]
     Log(#[from] telemetry::logs::LogError),
-    /// Signalled twice, or work that would not end.
+    /// A second signal arrived, or work did not stop.
     #[error("stopped before all tasks had finished")]
     Aborted,
 }
 
-/// What the commands need of the program, in this world.
+/// Returns the services that the commands need from the program, in this environment.
 #[must_use]
 pub fn host(world: World) -> CommandHost {
     let (for_serve, for_rebuild, for_join) = (world.clone(), world.clone(), world.clone());
@@ -181,13 +181,13 @@ fn runtime() -> Result<tokio::runtime::Runtime, ServeError> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(ServeError::Process)
 }
 
-/// Runs a node until it is told to stop.
+/// Runs a node until it is signalled to stop.
 pub fn serve(config: &Config, world: &World) -> Result<(), ServeError> {
     telemetry::logs::init(&config.log)?;
     let world = world_for(config, world);
     let runtime = runtime()?;
     let outcome = runtime.block_on(run(config, &world));
-    // Threads that hang in the kernel must not keep the process: what they held is recovered at the next start.
+    // Threads that hang in the kernel must not keep the process alive: their state is recovered at the next start.
     runtime.shutdown_timeout(Duration::from_secs(1));
     outcome
 }
@@ -202,7 +202,8 @@ fn world_for(config: &Config, world: &World) -> World {
     }
 }
 
-/// Serves. When that fails, an administrator's password that was made and not yet shown is shown: no later start knows it.
+/// Serves. On failure, prints a generated administrator's password that was not yet shown, because no later start knows
+/// it.
 async fn run(config: &Config, world: &World) -> Result<(), ServeError> {
     let mut untold = None;
     let outcome = live(config, world, &mut untold).await;
@@ -215,7 +216,7 @@ async fn run(config: &Config, world: &World) -> Result<(), ServeError> {
 async fn live(config: &Config, world: &World, untold: &mut Option<String>) -> Result<(), ServeError> {
     let mut signals = Signals::listen().map_err(ServeError::Process)?;
     tokio::select! {
-        // It may have to wait for a person.
+        // This may have to wait for a user.
         taken = take_up_invitation(config, world) => taken?,
         () = signals.next() => return Ok(()),
     }
@@ -272,14 +273,14 @@ fn addresses(bound: &BoundAddresses) -> Vec<String> {
     std::iter::once(format!("{scheme}://{}", bound.main)).chain(telemetry).collect()
 }
 
-/// Takes up the invitation of the configuration, at the first start.
+/// Accepts the configured invitation at the first start.
 async fn take_up_invitation(config: &Config, world: &World) -> Result<(), ServeError> {
     let Some(token) = config.mesh.join.as_deref().filter(|token| !token.is_empty()) else { return Ok(()) };
     let data = &config.storage.data;
     let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
     if world.fs.file_len(&data.join(METADATA)).map_err(unusable)?.is_some() || identity::is_in_a_mesh(&*world.fs, data)?
     {
-        // It was, at an earlier start.
+        // It was accepted at an earlier start.
         return Ok(());
     }
     let tell = &mut |line: &str| tracing::info!("{line}");
@@ -301,11 +302,11 @@ struct Node {
     migration: Option<Arc<Migration>>,
     twins: Arc<TwinProjects>,
     secret: NodeSecret,
-    /// The world it was opened in, with the time put right.
+    /// The environment it was opened in, with the corrected clock.
     world: World,
-    /// Requests and what they start.
+    /// Requests and the tasks they start.
     requests: TaskScope,
-    /// What runs now and then.
+    /// Periodic tasks.
     workers: TaskScope,
     /// The writer of the metadata.
     engines: TaskScope,
@@ -315,7 +316,7 @@ struct Node {
 }
 
 impl Node {
-    /// A password that is made is in `made` from then on, whatever fails after it.
+    /// Opens a node. A generated password is put into `made` at once, so it survives any later failure.
     async fn open(config: &Config, world: &World, made: &mut Option<String>) -> Result<Self, ServeError> {
         let requests = TaskScope::new();
         let time = Arc::new(CorrectedClock::new(Arc::clone(&world.clock)));
@@ -372,7 +373,7 @@ impl Node {
         });
         let mirror = open_mirror(config, world, (&store, &directory, &fetch), &requests).await?;
         let migration = earlier::open(config, world, &engines).transpose().map(|earlier| {
-            // The mesh has what is of now, and a node that serves that is worth more than none.
+            // The mesh has the current data, and serving that is better than not starting.
             let earlier = earlier.map(|earlier| earlier as Arc<dyn MetaStore>).map_err(|error| {
                 tracing::error!(%error, "this node's data from before it joined can't be read");
                 format!(
@@ -449,13 +450,13 @@ impl Node {
             workers,
             engines,
             password,
-            // A site that joined has the accounts of its mesh, and nobody to greet.
+            // A site that joined has the accounts of its mesh, and shows no welcome message.
             first_start: first_start && is_founder,
             _lock,
         })
     }
 
-    /// What it takes to take part in the mesh.
+    /// Returns the configuration of the mesh runtime.
     fn means(&self, config: &Config) -> Means {
         Means {
             config: Arc::new(config.clone()),
@@ -469,8 +470,8 @@ impl Node {
         }
     }
 
-    /// Writes the address where programs find it, and says it where people do.
-    /// A full disk is no reason not to start: pulls still work, and deletes make room.
+    /// Writes the address file for programs, and prints the address for users. A full disk does not prevent the start:
+    /// pulls still work, and deletes free space.
     fn announce(&self, config: &Config, world: &World, bound: &BoundAddresses) {
         let address = WelcomeAddress::of(config, bound.main, &host_name());
         if address.is_guess {
@@ -502,8 +503,8 @@ impl Node {
         cli::terminal::say(&text);
     }
 
-    /// What this node does for other sites beyond records; and it asks them for the passwords it has to know itself.
-    /// Done for as long as the answer is held.
+    /// Starts this node's services for other sites beyond records, and requests the passwords that it needs from them.
+    /// They run for as long as the returned value is held.
     fn serve_sites(&self) -> Arc<Exchanges> {
         let (site, directory) = (Arc::clone(&self.site), Arc::clone(self.registry.directory()));
         let accounts = Arc::new(Accounts::new(site, directory, Arc::clone(&self.world.clock)));
@@ -531,7 +532,8 @@ impl Node {
     async fn stop(&self, config: &Config, part: &Part) -> Result<(), ServeError> {
         self.app.readiness().draining();
         part.leave().await;
-        // The server cuts what is left after its own limit; the rest is for work that outlives its request.
+        // The server closes remaining connections after its own timeout; the rest is for work that outlives its
+        // request.
         let mut left = self.requests.stop(config.http.drain.0 + WORKERS_END).await;
         left += self.workers.stop(WORKERS_END).await;
         note_pulls(self.registry.clone()).await;
@@ -547,18 +549,18 @@ impl Node {
     }
 }
 
-/// Who this node is, where that is kept.
+/// The files that hold this node's identity.
 fn papers(config: &Config, world: &World) -> IdentityFiles {
     let (fs, entropy) = (Arc::clone(&world.fs), Arc::clone(&world.entropy));
     IdentityFiles { fs, data: config.storage.data.clone(), entropy }
 }
 
-/// What clients are shown, when the mesh's own CA vouches for this site.
+/// Opens the certificates that are presented to clients when the mesh's own CA vouches for this site.
 fn open_certificates(config: &Config, world: &World, store: &Store) -> Result<Arc<Certificates>, ServeError> {
     let membership = store.meta().membership();
     let begins = membership.is_founder().then(|| MeshId::of(&membership.root));
     let (clock, entropy) = (Arc::clone(&world.clock), Arc::clone(&world.entropy));
-    // What is no host was refused with the configuration.
+    // Invalid hosts were rejected with the configuration.
     let names = config.http.hosts().unwrap_or_default();
     Ok(Certificates::open(papers(config, world), names, begins, clock, entropy)?)
 }
@@ -587,7 +589,7 @@ async fn open_auth(
     Ok(Authenticator::open(parts, set).await?)
 }
 
-/// The caches of other registries, with what this node alone knows of those.
+/// Opens the proxy cache, with this node's local settings for upstreams.
 async fn open_mirror(
     config: &Config,
     world: &World,
@@ -617,7 +619,7 @@ fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// One line, complete or absent: written beside and moved into place. Without an address there is no file.
+/// Writes the address file atomically, by a rename. Without an address, removes the file.
 fn write_address(fs: &dyn FileSystem, file: &Path, url: Option<&str>) -> io::Result<()> {
     let Some(url) = url else {
         return if fs.file_len(file)?.is_some() { fs.remove_file(file) } else { Ok(()) };
@@ -629,7 +631,7 @@ fn write_address(fs: &dyn FileSystem, file: &Path, url: Option<&str>) -> io::Res
     fs.rename(&part, file)
 }
 
-/// SIGTERM and SIGINT, one after the other.
+/// The stream of SIGTERM and SIGINT signals.
 struct Signals(mpsc::Receiver<()>);
 
 impl Signals {

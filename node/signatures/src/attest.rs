@@ -11,10 +11,10 @@ use crate::cosign::hint_of;
 use crate::encoding::to_base64;
 use crate::statement::{IN_TOTO, signed_bytes};
 
-/// What precedes an Ed25519 key in a `SubjectPublicKeyInfo` (RFC 8410).
+/// The prefix of an Ed25519 key in a `SubjectPublicKeyInfo` (RFC 8410).
 const SPKI_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
 
-/// No key can be made of a seed.
+/// The error for a seed from which no key can be derived.
 #[derive(Debug, thiserror::Error)]
 #[error("no Ed25519 key can be made of this seed")]
 pub struct SeedError;

@@ -1,4 +1,4 @@
-//! X.509 certificates: their names, dates, keys and who issued them.
+//! X.509 certificates: their names, dates, keys and issuers.
 
 use protocol::Timestamp;
 use ring::signature::{self as algorithms, VerificationAlgorithm};

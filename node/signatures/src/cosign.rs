@@ -1,6 +1,6 @@
 //! cosign's envelopes, verified with public keys.
 //!
-//! A key is trusted as such: log entries and timestamps in the envelope are not needed and not looked at.
+//! A key is trusted as such: log entries and timestamps in the envelope are ignored.
 
 use protocol::Digest;
 use serde::Deserialize;
@@ -55,7 +55,7 @@ struct DsseSignature {
     sig: String,
 }
 
-/// How a bundle names the key that signed it.
+/// Returns the hint by which a bundle names its signing key.
 pub(crate) fn hint_of(spki: &[u8]) -> String {
     to_base64(Digest::sha256(spki).hash())
 }

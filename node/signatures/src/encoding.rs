@@ -19,12 +19,12 @@ pub(crate) fn from_base64(text: &str) -> Result<Vec<u8>, base64::DecodeError> {
 /// One block of a PEM file.
 pub(crate) struct Pem<'a> {
     pub(crate) label: &'a str,
-    /// What follows the label, up to the next block.
+    /// The text after the label, up to the next block.
     rest: &'a str,
 }
 
 impl Pem<'_> {
-    /// The content; `None` if the block is cut off or is no base64.
+    /// The content; `None` if the block is truncated or is not base64.
     pub(crate) fn der(&self) -> Option<Vec<u8>> {
         let (body, _) = self.rest.split_once("-----END ")?;
         // A key copied out of JSON or an environment variable has its line ends spelled out.
@@ -33,7 +33,7 @@ impl Pem<'_> {
     }
 }
 
-/// The blocks in `text`, whatever stands around them and however its lines end.
+/// Returns the blocks in `text`, ignoring surrounding text and the style of line endings.
 pub(crate) fn pem_blocks(text: &str) -> impl Iterator<Item = Pem<'_>> {
     text.split("-----BEGIN ").skip(1).map(|block| {
         let (label, rest) = block.split_once("-----").unwrap_or_default();
@@ -41,7 +41,7 @@ pub(crate) fn pem_blocks(text: &str) -> impl Iterator<Item = Pem<'_>> {
     })
 }
 
-/// Whole seconds since 1970 as a moment; earlier ones are 1970.
+/// Converts seconds since 1970 to a timestamp, clamping earlier times to 1970.
 pub(crate) fn from_seconds(seconds: i128) -> Timestamp {
     Timestamp(u64::try_from(seconds.max(0).saturating_mul(1000)).unwrap_or(u64::MAX))
 }

@@ -1,4 +1,4 @@
-//! Public keys, and which of ring's algorithms checks a signature of theirs.
+//! Public keys, and the choice of ring's algorithm for their signatures.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use x509_cert::der::oid::db::{rfc5912, rfc8410};
 use x509_cert::der::{AnyRef, Decode as _, Encode as _};
 use x509_cert::spki::{AlgorithmIdentifierRef, SubjectPublicKeyInfoRef};
 
-/// Why a key is of no use.
+/// The reason why a key is unusable.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum KeyError {
     #[error("damaged")]
@@ -79,7 +79,7 @@ impl PublicKey {
         Self::from_spki(&spki.map_err(|_| KeyError::Damaged)?)
     }
 
-    /// What `openssl pkey -pubin -outform der | sha256sum` prints.
+    /// The fingerprint, as `openssl pkey -pubin -outform der | sha256sum` prints it.
     pub(crate) fn fingerprint(&self) -> String {
         format!("SHA256:{}", Digest::sha256(&self.spki).hex())
     }

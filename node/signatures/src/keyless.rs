@@ -1,4 +1,4 @@
-//! Keyless signatures of cosign: who is trusted, and the old tag form as a bundle.
+//! cosign's keyless signatures: trusted identities, and conversion of the old tag form to a bundle.
 
 use protocol::Digest;
 use serde::Deserialize;
@@ -34,7 +34,7 @@ impl Keyless {
         if issuer.is_empty() {
             return Err(SignerError::NoIssuer);
         }
-        // What people bring along from `--certificate-identity-regexp` would match nothing, in silence.
+        // A pattern copied from `--certificate-identity-regexp` would silently match nothing.
         let expression = |text: &str| text.starts_with('^') || text.ends_with('$') || text.contains('\\');
         let any_rest = identity == ".*" || ["/.*", "@.*", "/.+", "@.+"].iter().any(|end| identity.ends_with(end));
         if expression(identity) || any_rest || identity.starts_with(".*") || expression(issuer) || issuer.contains('*')
@@ -80,7 +80,7 @@ impl Keyless {
         Ok(Verified { claim, signed_by: printable(&identity), valid_until: None })
     }
 
-    /// The bundle that says what a layer of a `.sig` or `.att` manifest says in its annotations.
+    /// Builds the bundle that is equivalent to the annotations of a `.sig` or `.att` layer.
     fn bundle_of(
         &self,
         form: Form,
@@ -113,7 +113,7 @@ impl Keyless {
                 material["timestampVerificationData"] =
                     json!({ "rfc3161Timestamps": [{ "signedTimestamp": stamp.token }] });
             }
-            // Refused below, after it is known whose certificate this is.
+            // Rejected below, once the certificate's identity is known.
             (true, None, _) | (false, _, None) => {}
         }
         let media_type = format!("application/vnd.dev.sigstore.bundle+json;version={version}");

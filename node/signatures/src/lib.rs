@@ -46,7 +46,7 @@ pub enum SignatureFormat {
     Notation,
 }
 
-/// How an envelope is encoded.
+/// The encoding of an envelope.
 #[derive(Clone, Copy)]
 enum Form {
     Cosign(cosign::Form),
@@ -86,12 +86,12 @@ pub struct Envelope<'a> {
     pub bytes: &'a [u8],
 }
 
-/// Whether `signer` made `envelope` for the manifest `subject`, and what it says.
+/// Verifies that `signer` made `envelope` for the manifest `subject`, and returns its claim.
 ///
-/// Whether the trust entry is revoked, and what it is trusted for, is the caller's to check.
+/// The caller must check whether the trust entry is revoked, and its purposes.
 ///
 /// # Errors
-/// Why the envelope does not count for this signer and this image.
+/// The reason why the envelope is not valid for this signer and this image.
 pub fn verify(
     envelope: &Envelope<'_>,
     subject: &Digest,

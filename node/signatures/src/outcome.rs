@@ -1,4 +1,4 @@
-//! What a verification finds.
+//! The results of a verification.
 
 use std::fmt;
 
@@ -11,20 +11,20 @@ const MAX_TEXT: usize = 300;
 /// An envelope that the signer made for the image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verified {
-    /// What the signer says.
+    /// The signer's claim.
     pub claim: Claim,
     /// The fingerprint of the key, the keyless identity, or the subject of the certificate.
     pub signed_by: String,
-    /// When it stops counting: the expiry of a notation signature or the end of its certificates.
+    /// The end of its validity: the expiry of a notation signature or of its certificates.
     pub valid_until: Option<Timestamp>,
 }
 
-/// What a signer says about an image.
+/// A signer's claim about an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claim {
     /// The signer signed the image.
     Signature,
-    /// The signer states something about the image, which is no signature of it.
+    /// An attestation about the image, which does not count as a signature of it.
     Attestation {
         /// The in-toto predicate type.
         predicate_type: String,
@@ -33,7 +33,7 @@ pub enum Claim {
     },
 }
 
-/// Why an envelope does not count. Of several rejections of one envelope, the greatest tells the most.
+/// The class of a rejection. Of several rejections of one envelope, the greatest is the most informative.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RejectionKind {
@@ -41,7 +41,7 @@ pub enum RejectionKind {
     OtherFormat,
     /// It was made with another key, or under another root.
     OtherSigner,
-    /// The root is trusted, but the identity, issuer or subject is another.
+    /// The root is trusted, but the identity, issuer or subject differs.
     OtherIdentity,
     /// It cannot be read.
     Malformed,
@@ -85,7 +85,7 @@ impl RejectionKind {
     }
 }
 
-/// Why an envelope does not count for a signer and an image.
+/// The reason why an envelope is not valid for a signer and an image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rejection {
     /// The class of the reason.
@@ -109,7 +109,7 @@ impl fmt::Display for Rejection {
 
 impl std::error::Error for Rejection {}
 
-/// Text of others as one bounded line, fit for a terminal and a log.
+/// Sanitizes untrusted text into one bounded line for a terminal or a log.
 pub(crate) fn printable(text: &str) -> String {
     let mut line: Vec<char> = text.chars().take(MAX_TEXT + 1).map(|c| if c.is_control() { ' ' } else { c }).collect();
     if line.len() > MAX_TEXT {

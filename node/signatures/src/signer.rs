@@ -13,7 +13,7 @@ const MAX_NAME: usize = 1024;
 /// Each key is tried on each envelope.
 const MAX_KEYS: usize = 16;
 
-/// Why a trust entry cannot be used, and what to do about it.
+/// The reason why a trust entry cannot be used, with the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignerError {
     /// The material holds a secret.
@@ -29,7 +29,7 @@ pub enum SignerError {
     OtherMaterial {
         /// The block's label.
         label: String,
-        /// What this kind of entry takes.
+        /// The material that this kind of entry takes.
         wanted: &'static str,
     },
     /// A block of the material cannot be read.
@@ -56,7 +56,7 @@ pub enum SignerError {
     /// A sigstore identity is a regular expression, or its issuer a pattern.
     #[error("regular expressions are not supported: write the issuer in full, and the identity in full or with *")]
     Expression,
-    /// The material is no usable sigstore root.
+    /// The material is not a usable sigstore root.
     #[error(
         "the sigstore root cannot be used ({0}): give a trusted_root.json as `cosign trusted-root create` writes it, \
          or nothing for the public sigstore"
@@ -103,7 +103,7 @@ pub(crate) enum Trusted {
     X509(TrustStore),
 }
 
-/// A parsed trust entry: whose signatures count.
+/// A parsed trust entry, which identifies a trusted signer.
 #[derive(Debug)]
 pub struct Signer(Trusted);
 
@@ -133,7 +133,7 @@ impl Signer {
         }))
     }
 
-    /// One line that says who is trusted.
+    /// Describes the trusted signer in one line.
     #[must_use]
     pub fn summary(&self) -> String {
         printable(&match &self.0 {
@@ -151,7 +151,7 @@ impl Signer {
     }
 }
 
-/// The kind of entry that `material` looks like. A private key counts as a key, so that parsing says what is wrong.
+/// Guesses the kind of entry from `material`. A private key counts as a key, so that parsing reports the mistake.
 #[must_use]
 pub fn kind_of_material(material: &str) -> Option<TrustKind> {
     if trimmed(material).starts_with('{') {

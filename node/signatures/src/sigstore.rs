@@ -29,7 +29,7 @@ const MAX_PROOFS: usize = 8;
 /// Whether an identity of an issuer is trusted.
 type Admits<'a> = &'a dyn Fn(&str, &str) -> bool;
 
-/// The DSSE envelope that was verified. Nothing else of a bundle may be believed.
+/// The DSSE envelope that was verified. No other part of a bundle may be trusted.
 pub(crate) struct Signed {
     pub(crate) identity: String,
     pub(crate) payload_type: String,
@@ -144,7 +144,7 @@ impl Root {
             return Err(RejectionKind::Unsupported.because(detail));
         }
 
-        // The library looks at the proofs of time first, and so reports a foreign signature as a damaged one.
+        // The library checks the proofs of time first, and so reports a foreign signature as a damaged one.
         let chain: Result<Vec<_>, _> = chain.into_iter().map(Certificate::parse).collect();
         let chain = chain.map_err(Rejection::unreadable("one of its certificates"))?;
         let is_ours =

@@ -37,7 +37,7 @@ pub(crate) fn other_image(named: &str) -> Rejection {
     RejectionKind::OtherImage.because(format!("it was made for another image, {named}"))
 }
 
-/// What the payload of a `.sig` manifest claims about `subject`.
+/// Reads the claim about `subject` from the payload of a `.sig` manifest.
 pub(crate) fn simple_claim(payload: &[u8], subject: &Digest) -> Result<Claim, Rejection> {
     let payload: Value = serde_json::from_slice(payload).map_err(Rejection::unreadable("its payload"))?;
     let text = |pointer| payload.pointer(pointer).and_then(Value::as_str);
@@ -68,7 +68,7 @@ struct Subject {
     digest: BTreeMap<String, String>,
 }
 
-/// What the payload of a DSSE envelope claims about `subject`. Only one in a bundle can be a signature.
+/// Reads the claim about `subject` from the payload of a DSSE envelope. Only one in a bundle can be a signature.
 pub(crate) fn statement_claim(
     payload_type: &str,
     payload: &[u8],

@@ -13,7 +13,7 @@ use crate::statement::{SIGN_PREDICATE, SIMPLE_TYPE};
 pub const SIMPLE_MEDIA_TYPE: &str = "application/vnd.dev.cosign.simplesigning.v1+json";
 const NAME: &str = "registry.example/test";
 
-/// An Ed25519 key that everybody knows.
+/// A publicly known Ed25519 key.
 #[derive(Debug)]
 pub struct TestKey(StatementKey);
 

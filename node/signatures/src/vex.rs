@@ -1,4 +1,4 @@
-//! Which findings an OpenVEX document dismisses for one image. In doubt, none.
+//! The findings that an OpenVEX document dismisses for one image. In doubt, nothing is dismissed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,13 +57,13 @@ fn without_epoch(version: &str) -> &str {
     parts.filter(|(epoch, rest)| epoch.parse::<u32>().is_ok() && !rest.is_empty()).map_or(version, |(_, rest)| rest)
 }
 
-/// What a statement is about, within the image.
+/// The part of the image that a statement applies to.
 enum Scope {
     Image,
     Package { name: String, version: String },
 }
 
-/// The latest word on one vulnerability: whether it is dismissed for the image, and for versions of packages.
+/// The latest status of one vulnerability: whether it is dismissed for the image, and for versions of packages.
 #[derive(Default)]
 struct Standing {
     image: bool,
@@ -102,7 +102,7 @@ impl Standing {
     }
 }
 
-/// What the OpenVEX document `predicate`, attested for `subject`, dismisses there: one entry for each name of a
+/// Returns the dismissals of the OpenVEX document `predicate`, attested for `subject`: one entry for each name of a
 /// vulnerability whose latest status is `not_affected` or `fixed`.
 #[must_use]
 pub fn vex_dismissals(predicate: &Value, subject: &Digest) -> Vec<VexDismissal> {
@@ -150,7 +150,7 @@ fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Whether a field that narrows a statement is left out. One of another shape than a list is not.
+/// Whether a field that narrows a statement is absent. A value that is not a list counts as present.
 fn is_absent(value: &Value) -> bool {
     value.is_null() || value.as_array().is_some_and(Vec::is_empty)
 }
@@ -227,7 +227,7 @@ fn scopes(statement: &Value, subject: &Digest, one_image: bool, dismissed: bool)
     for product in list(&statement["products"]) {
         let (digests, purl, parts) = (digests(product), purl_of(product), &product["subcomponents"]);
         if purl.as_ref().is_some_and(|purl| !purl.is_image()) {
-            // What a package says about its own dependencies does not hold for their other users in the image.
+            // A package's statement about its own dependencies does not hold for their other users in the image.
             if is_absent(parts) && is_absent(&statement["subcomponents"]) {
                 scopes.push(package(product));
             } else if !dismissed {

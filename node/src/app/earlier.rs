@@ -1,23 +1,24 @@
-//! A node joins a mesh with what it has: what it was moves aside into `earlier/`, whole, and is brought into the mesh from there
-//! (`registry::migration`). Owns that folder, which is a data directory without content: the bytes stay where they are.
+//! Joining a mesh with existing data: the node's old metadata moves whole into `earlier/`, and is imported into the
+//! mesh from there (`registry::migration`). This module owns that folder, which is a data directory without content:
+//! the blobs stay where they are.
 //!
-//! It is decided when the new grants are durable beside the old ones. What follows is a row of renames and a new database, done
-//! by whoever opens the data directory next, and again after a crash. Until it is decided nothing has changed.
+//! The join commits when the new grants are durable beside the old ones; until then nothing has changed. A series of
+//! renames and a new database follow. The next process to open the data directory does that, and repeats it after a
+//! crash.
 
 use super::*;
 use storage::meta::Author;
 
-/// The folder.
 const FOLDER: &str = "earlier";
 
-/// Copies of the metadata, and what the caches hold: of no use beside other metadata.
+/// Metadata snapshots and the cache index, which are useless with other metadata.
 const SNAPSHOTS: &str = "snapshots";
 const CACHES: &str = "caches";
 
 /// Pages of the old database kept in memory: it is read once, in order.
 const CACHE: usize = 8 * 1024 * 1024;
 
-/// Carries out what was decided, if anything was.
+/// Completes a committed join, if there is one.
 pub(super) fn complete(config: &Config, world: &World) -> Result<(), ServeError> {
     let (fs, data) = (&*world.fs, &config.storage.data);
     let Some(membership) = identity::decided(fs, data, &world.entropy)? else { return Ok(()) };
@@ -32,13 +33,13 @@ pub(super) fn complete(config: &Config, world: &World) -> Result<(), ServeError>
     Ok(identity::take_on(fs, data, &aside, &world.entropy)?)
 }
 
-/// Moves the metadata and what belongs to it. Once it has its new place, what has the old one is the new metadata.
+/// Moves the metadata and its related files aside. Once it has moved, any file at its old path is the new metadata.
 fn set_aside(fs: &dyn FileSystem, data: &Path, aside: &Path) -> io::Result<()> {
     fs.create_dir_all(&aside.join(SNAPSHOTS))?;
     if fs.file_len(&aside.join(METADATA))?.is_some() {
         return Ok(());
     }
-    // Of an earlier join, whose leftovers were not all removed: it would be taken for the key of what comes here now.
+    // A key left over from an earlier join would be mistaken for the key of the data that moves here now.
     let key = identity::key_file(aside);
     if fs.file_len(&key)?.is_some() {
         fs.remove_file(&key)?;
@@ -54,12 +55,12 @@ fn set_aside(fs: &dyn FileSystem, data: &Path, aside: &Path) -> io::Result<()> {
     fs.sync_dir(data)
 }
 
-/// Whether there is something that is still to be brought into the mesh.
+/// Whether pre-join data still has to be imported into the mesh.
 pub(super) fn is_there(fs: &dyn FileSystem, data: &Path) -> io::Result<bool> {
     Ok(fs.file_len(&data.join(FOLDER).join(METADATA))?.is_some())
 }
 
-/// Opens what the node knew; `None`: it never joined, or all of it was brought. Its writer runs in `scope`.
+/// Opens the pre-join metadata; `None`: the node never joined, or all of it was imported. Its writer runs in `scope`.
 pub(super) fn open(config: &Config, world: &World, scope: &TaskScope) -> Result<Option<Arc<RedbMeta>>, ServeError> {
     let (fs, data) = (&*world.fs, &config.storage.data);
     let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
@@ -67,7 +68,7 @@ pub(super) fn open(config: &Config, world: &World, scope: &TaskScope) -> Result<
         return Ok(None);
     }
     let aside = data.join(FOLDER);
-    // It is there when the node has another now.
+    // This file exists if the node has changed its key.
     let old = identity::key_file(&aside);
     let had_another = fs.file_len(&old).map_err(unusable)?.is_some();
     let same = || config.storage.key.clone().unwrap_or_else(|| identity::key_file(data));
@@ -85,7 +86,7 @@ pub(super) fn open(config: &Config, world: &World, scope: &TaskScope) -> Result<
     Ok(Some(Arc::new(RedbMeta::open(options)?)))
 }
 
-/// Removes the folder's files. The metadata goes first: without it there is nothing of before.
+/// Removes the folder's files. The metadata goes first, because without it the pre-join data counts as gone.
 pub(super) fn forget(fs: &dyn FileSystem, data: &Path) -> io::Result<()> {
     let aside = data.join(FOLDER);
     if fs.file_len(&aside.join(METADATA))?.is_some() {

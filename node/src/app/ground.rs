@@ -1,23 +1,23 @@
-//! Opening a data directory: the lock, the engines, what an earlier process left.
+//! Opens a data directory: takes the lock, opens the backends, and recovers after an earlier process.
 //!
-//! Also the ground on which crash tests stand: they open it on a simulated disk.
+//! Crash tests use this too, on a simulated disk.
 
 use super::*;
 
-/// What is kept, opened and recovered. Also the ground on which crash tests stand.
+/// The opened and recovered storage. Crash tests also start from it.
 #[derive(Debug)]
 pub struct Ground {
     /// The facade.
     pub store: Arc<Store>,
-    /// Room on the disk.
+    /// The disk space accounting.
     pub room: Room,
-    /// Copies of the metadata.
+    /// Snapshots of the metadata.
     pub snapshots: Snapshots,
-    /// Whether it takes writes.
+    /// Whether the storage accepts writes.
     pub health: Health,
-    /// What is done now and then with it, by hand in tests.
+    /// The audit log. It is drained periodically, and by hand in tests.
     pub audit: AuditLog,
-    /// Owner of the writer of the metadata: stopped last.
+    /// The scope of the metadata writer, which is stopped last.
     pub engines: TaskScope,
     /// The key this node signs with.
     pub secret: NodeSecret,
@@ -25,18 +25,18 @@ pub struct Ground {
     pub(super) _lock: Arc<dyn File>,
 }
 
-/// What it means that there is no metadata.
+/// The interpretation of missing metadata.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Absent {
-    /// A new node; with content beside it, a mistake.
+    /// A new node; an error if there is content.
     MeansFresh,
-    /// A rebuild makes it from the content.
+    /// A rebuild recreates it from the content.
     MadeAgain,
 }
 
 impl Ground {
-    /// Opens a data directory, made if absent, and recovers what an earlier process left. Work on it runs in `scope`,
-    /// which is to be stopped before [`Ground::engines`].
+    /// Opens a data directory, creating it if absent, and recovers after an earlier process. Work on it runs in
+    /// `scope`, which must be stopped before [`Ground::engines`].
     ///
     /// # Errors
     /// [`ServeError`]; [`ServeError::NoMetadata`] when there is content and no metadata.
@@ -62,7 +62,7 @@ impl Ground {
         let secret = author.secret().clone();
         let health = Health::new();
         let engines = TaskScope::new();
-        // Before the metadata, which may be an older copy: events it tells from now on come after those in the log.
+        // Opened before the metadata, which may be an older copy: its new events must follow those in the log.
         let audit = AuditLog::open(Arc::clone(fs), data.join("audit"), health.clone())?;
         let options = OpenRedb {
             fs: Arc::clone(fs),
@@ -105,7 +105,7 @@ impl Ground {
     }
 }
 
-/// Refuses to begin anew beside content, unless that is what is asked for.
+/// Refuses to create new metadata beside existing content, unless that is requested.
 fn check_metadata(fs: &dyn FileSystem, data: &Path, absent: Absent) -> Result<(), ServeError> {
     let shown = || data.display().to_string();
     match absent {
@@ -116,8 +116,8 @@ fn check_metadata(fs: &dyn FileSystem, data: &Path, absent: Absent) -> Result<()
     }
 }
 
-/// Whether the metadata is missing though there was some: a rebuild set it aside, or there are blobs. The database has
-/// its durable name before the first blob is written, so a first start that crashed is never taken for that.
+/// Whether metadata existed and is now missing: a rebuild set it aside, or there are blobs. The database has its
+/// durable name before the first blob is written, so a crashed first start is never mistaken for this.
 fn lost_metadata(fs: &dyn FileSystem, data: &Path) -> io::Result<bool> {
     if fs.file_len(&data.join(METADATA))?.is_some() {
         return Ok(false);
@@ -140,7 +140,7 @@ fn holds_file(fs: &dyn FileSystem, dir: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// A directory that is not there holds nothing.
+/// Lists a directory, treating a missing one as empty.
 pub(super) fn list(fs: &dyn FileSystem, dir: &Path) -> io::Result<Vec<DirEntry>> {
     match fs.list(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -161,7 +161,7 @@ pub(super) fn lock(fs: &dyn FileSystem, data: &Path) -> Result<Arc<dyn File>, Se
     })
 }
 
-/// Directories whose owners expect them, and their names made durable.
+/// Creates the directories that other modules expect, and makes their names durable.
 pub(super) fn make_directories(fs: &dyn FileSystem, data: &Path) -> io::Result<()> {
     for name in ["snapshots", "uploads"] {
         fs.create_dir_all(&data.join(name))?;

@@ -1,5 +1,5 @@
-//! The data directory before anything is opened in it: made when it is absent, and used only when it is a node's or empty.
-//! Its mode and its owner are whoever's who made it: a node changes those of no directory that was there.
+//! Checks of the data directory before anything is opened in it. It is created if absent, and used only if it is a
+//! node's or empty. A node never changes the mode or owner of an existing directory.
 
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 
@@ -7,10 +7,10 @@ use super::ground::list;
 use super::*;
 use storage::layout::{self, OF_THE_DISK, UNFINISHED_RESTORE};
 
-/// Refuses a directory with what others put there. One with metadata is a node's, whatever else is in it.
+/// Rejects a directory with foreign files. A directory with metadata is a node's, whatever else it holds.
 ///
 /// # Errors
-/// [`ServeError::Foreign`], [`ServeError::Data`] for what is no directory.
+/// [`ServeError::Foreign`], [`ServeError::Data`] if the path is not a directory.
 pub(super) fn recognise(fs: &dyn FileSystem, data: &Path) -> Result<(), ServeError> {
     let shown = || data.display().to_string();
     let entries = list(fs, data).map_err(|error| {
@@ -29,7 +29,7 @@ pub(super) fn recognise(fs: &dyn FileSystem, data: &Path) -> Result<(), ServeErr
     foreign.map_or(Ok(()), |entry| Err(ServeError::Foreign(shown(), entry.name.clone())))
 }
 
-/// Makes the directory, for the node's own user alone, unless it is there.
+/// Creates the directory, accessible only to the node's user, unless it exists.
 ///
 /// # Errors
 /// As [`recognise`].
@@ -45,7 +45,7 @@ pub(super) fn make(fs: &dyn FileSystem, data: &Path) -> Result<(), ServeError> {
     }
 }
 
-/// Says so when others can enter the directory. What is in it is for the node's user alone all the same.
+/// Warns if other users can enter the directory. Its content is accessible only to the node's user in any case.
 pub(super) fn warn_if_open(data: &Path) {
     let mode = std::fs::metadata(data).map_or(0, |found| found.mode() & 0o777);
     if mode & 0o077 != 0 {

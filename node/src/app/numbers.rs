@@ -1,4 +1,4 @@
-//! Where the numbers of `/metrics` come from that are read when somebody asks for them.
+//! The sources of the `/metrics` values that are read at scrape time.
 
 use std::future::Future as _;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::registry::mirror::Mirror;
 use crate::telemetry::{Gauges, Metrics, ProxyNumbers, TrafficLabels, TrafficNumbers, UpstreamNumbers};
 use crate::workers::TaskScope;
 
-/// The metrics of a node, which look at these rooms.
+/// Creates the metrics of a node, which read from these components.
 pub(super) fn watched(upkeep: &Arc<Upkeep>, fetch: &Fetch, mirror: &Mirror, scopes: [TaskScope; 3]) -> Arc<Metrics> {
     let metrics = Arc::new(Metrics::new());
     let counted = fetch.clone();
@@ -22,7 +22,7 @@ pub(super) fn watched(upkeep: &Arc<Upkeep>, fetch: &Fetch, mirror: &Mirror, scop
     metrics
 }
 
-/// The numbers as of now. The embedded engine answers reads at once; one that does not is left out.
+/// Reads the current gauges. The embedded engine answers reads at once; the values of one that does not are left out.
 fn gauges(upkeep: &Upkeep, fetch: &Fetch, scopes: &[TaskScope]) -> Gauges {
     let (fetches, task_panics) = (fetch.running() as u64, scopes.iter().map(TaskScope::panics).sum());
     let others = Gauges { fetches, task_panics, ..Gauges::default() };

@@ -1,7 +1,7 @@
-//! This node's part in its mesh, from the first start of its endpoint to its farewell.
+//! This node's mesh runtime, from the first start of its endpoint to its shutdown.
 //!
-//! Owns the endpoint and the member. While another program has the port, the node serves its clients all the same, and tries
-//! again: a site must not lose its registry because of others.
+//! Owns the endpoint and the member. While another program has the port, the node still serves its clients and retries,
+//! so that a site does not lose its registry.
 
 use std::net::SocketAddr;
 use std::sync::OnceLock;
@@ -24,10 +24,10 @@ use crate::mesh::services::SiteServices;
 use crate::mesh::site::leaving::has_left;
 use crate::mesh::site::names;
 
-/// How soon a port is tried again that was taken.
+/// The retry interval for a port that is in use.
 const TRY_AGAIN: Duration = Duration::from_secs(10);
 
-/// What it takes to take part.
+/// The dependencies of the mesh runtime.
 #[derive(Clone)]
 pub(super) struct Means {
     pub(super) config: Arc<Config>,
@@ -37,11 +37,11 @@ pub(super) struct Means {
     pub(super) upkeep: Arc<Upkeep>,
     pub(super) store: Arc<Store>,
     pub(super) directory: Arc<Directory>,
-    /// Where what it does for others runs.
+    /// The scope of the work done for peers.
     pub(super) scope: TaskScope,
 }
 
-/// A node that takes part, or tries to.
+/// The mesh runtime, running or waiting for its port.
 pub(super) struct Part {
     taken: Arc<OnceLock<Taken>>,
     tries: TaskScope,
@@ -53,7 +53,7 @@ struct Taken {
 }
 
 impl Part {
-    /// Takes part, if the configuration has an address for it: at once, or as soon as its port can be had.
+    /// Starts the mesh runtime if the configuration has an address for it: at once, or as soon as its port is free.
     pub(super) async fn take(mut means: Means) -> Result<Self, MeshStart> {
         let (taken, tries) = (Arc::new(OnceLock::new()), TaskScope::new());
         if means.config.mesh.listen.is_none() && is_to_take_part(&means.store).await? {
@@ -87,7 +87,7 @@ impl Part {
         Ok(part)
     }
 
-    /// Takes connections over that came to the HTTPS listener and are of other sites.
+    /// Returns the acceptor for peer connections that arrive at the HTTPS listener.
     pub(super) fn peers(&self) -> PeerAcceptor {
         let taken = Arc::clone(&self.taken);
         Arc::new(move |begun| {
@@ -97,7 +97,7 @@ impl Part {
         })
     }
 
-    /// Leaves: nothing is taken from others any more.
+    /// Stops the mesh runtime. Nothing is accepted from peers afterwards.
     pub(super) async fn leave(&self) {
         self.tries.stop(WORKERS_END).await;
         if let Some(taken) = self.taken.get() {
@@ -107,7 +107,7 @@ impl Part {
     }
 }
 
-/// Whether a node is in a mesh that others began, and did not leave it.
+/// Whether a node has joined a mesh that it did not found, and has not left it.
 pub(super) async fn is_to_take_part(store: &Store) -> Result<bool, MeshStart> {
     if store.meta().membership().is_founder() {
         return Ok(false);
@@ -163,7 +163,8 @@ impl Taken {
             directory: Arc::clone(directory),
             scope: scope.clone(),
         });
-        // Hints of where others are: whoever has none is found by them, or finds them by what it kept itself.
+        // Peer addresses are only hints: a node without any is found by its peers, or finds them from its own stored
+        // data.
         let seeds = identity::seeds(&*world.fs, &config.storage.data, &world.entropy).unwrap_or_else(|error| {
             tracing::warn!(%error, "the peer addresses saved when this site joined can't be read");
             None
@@ -201,19 +202,21 @@ impl Taken {
     }
 }
 
-/// Where others are told to find this node.
+/// The addresses that this node advertises to peers.
 pub(super) fn advertised(config: &Config) -> Vec<PeerAddress> {
     let addresses = config.mesh.addresses().unwrap_or_default();
     let own = addresses.into_iter().flat_map(|at| [PeerAddress::Quic(at), PeerAddress::Tcp(at)]);
     let mut all: Vec<PeerAddress> = own.collect();
     if let Some(https) = config.mesh.https.as_ref().and_then(|text| text.parse().ok()) {
-        // Second, since of many only the first are told: who needs it has no other way.
+        // Second in the list, because only the first few are advertised, and a peer that needs this one has no other
+        // route.
         all.insert(all.len().min(1), PeerAddress::Tcp(https));
     }
     all
 }
 
-/// Newcomers are let knock as long as this site may let somebody in: it may become an authority, or be suspended.
+/// Accepts connections from new sites for as long as this site may admit them: it may become an authority, or be
+/// suspended.
 fn follow_rights(endpoint: Arc<Endpoint>, site: Arc<Site>, scope: &TaskScope) {
     let (mut changes, stop) = (site.records().changes(), scope.clone());
     scope.spawn("door for newcomers", async move {
@@ -239,7 +242,8 @@ fn beacon(config: &Config, endpoint: SocketAddr) -> Option<Beacon> {
     }
 }
 
-/// What this site tells of itself. The embedded engine answers reads at once; one that does not tells nothing.
+/// The status that this site reports to peers. The embedded engine answers reads at once; one that does not contributes
+/// nothing.
 fn fields(upkeep: &Upkeep, addresses: &[String]) -> presence::PresenceFields {
     use std::task::{Context, Poll, Waker};
     let mut fields = presence::PresenceFields { addresses: addresses.to_vec(), ..presence::PresenceFields::default() };
@@ -262,7 +266,7 @@ fn fields(upkeep: &Upkeep, addresses: &[String]) -> presence::PresenceFields {
     fields
 }
 
-/// As much of a text as a status takes.
+/// Truncates a text to the limit of a status.
 fn cut(mut text: String) -> String {
     while text.len() > presence::MAX_ERROR {
         text.pop();

@@ -1,5 +1,5 @@
-//! The node's ports, taken before its data directory is opened or made: a start that another program's port ends leaves nothing
-//! behind, and no password that nobody was told.
+//! Binds the node's ports before its data directory is opened or created. A start that fails on a port in use then
+//! leaves nothing behind, in particular no password that was never shown.
 
 use std::sync::OnceLock;
 
@@ -9,12 +9,13 @@ use rustls::sign::CertifiedKey;
 use super::*;
 use crate::https::{CertificateSource, Status};
 
-/// The certificates of the mesh or of an ACME CA, which are known once the data directory is open. Nobody is answered before.
+/// The certificates of the mesh or of an ACME CA, which are known once the data directory is open. No client is served
+/// before that.
 #[derive(Debug, Default)]
 pub(super) struct Awaited(OnceLock<Arc<dyn CertificateSource>>);
 
 impl Awaited {
-    /// Says which they are; the first word counts.
+    /// Sets the certificate source. Only the first call has an effect.
     pub(super) fn are(&self, certificates: Arc<dyn CertificateSource>) {
         let _ = self.0.set(certificates);
     }
@@ -40,7 +41,7 @@ impl CertificateSource for Awaited {
     }
 }
 
-/// Takes every port the configuration names.
+/// Binds every port that the configuration names.
 ///
 /// # Errors
 /// [`ServeError::Listen`].

@@ -1,10 +1,10 @@
-//! `portolan rebuild-index`: the metadata anew, from the newest good snapshot and the blobs.
+//! `portolan rebuild-index`: rebuilds the metadata from the newest good snapshot and the blobs.
 
 use super::ground::{Absent, lock, make_directories};
 use super::*;
 use storage::meta::redb::SnapshotFolder;
 
-/// Makes the index again, while no node runs: from the newest good snapshot, then from the blobs.
+/// Rebuilds the index while no node runs: from the newest good snapshot, then from the blobs.
 pub fn rebuild_index(config: &Config, world: &World) -> Result<String, ServeError> {
     start_over(config, world)?;
     runtime()?.block_on(async {
@@ -29,10 +29,10 @@ fn start_over(config: &Config, world: &World) -> Result<(), ServeError> {
     let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
     let _lock = lock(fs, data)?;
     make_directories(fs, data).map_err(unusable)?;
-    // Whoever it was about to be, it is first.
+    // A committed join is completed first.
     earlier::complete(config, world)?;
     let snapshot = SnapshotFolder::read(fs, &data.join("snapshots"))?.newest_intact();
-    // Before anything is moved: records of a copy are of no use without the key that signed them.
+    // Before anything is moved: a snapshot's records are useless without the key that signed them.
     identity::open_by(config.storage.key.as_deref(), fs, data, &world.entropy, world.clock.now(), snapshot.is_some())?;
     let part = data.join(format!("{METADATA}.part"));
     if let Some(snapshot) = &snapshot {

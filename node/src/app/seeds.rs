@@ -1,5 +1,6 @@
-//! Whom a node that has joined goes to first: who let it in, and others it was told of. Kept as text in `identity/seeds`: a
-//! line for each site, its key and addresses, and one for each grant that proves the others. Owns no state.
+//! The first peers that a joined node contacts: its inviter, and other sites it learned of. They are stored as text in
+//! `identity/seeds`: a line for each site with its key and addresses, and one for each grant that proves the other
+//! sites.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -11,10 +12,10 @@ use protocol::identity::NodeKey;
 
 use crate::mesh::invitation::InvitationToken;
 
-/// What a line of a grant begins with; a site's begins with its key.
+/// The prefix of a grant's line. A site's line begins with its key.
 const GRANT: &str = "grant";
 
-/// The inviter, then the others.
+/// Formats the seeds: the inviter, then the others.
 pub(super) fn text(token: &InvitationToken, others: &FallbackSites) -> String {
     let line = |(site, addresses): (&NodeKey, &Vec<PeerAddress>)| {
         let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
@@ -26,7 +27,7 @@ pub(super) fn text(token: &InvitationToken, others: &FallbackSites) -> String {
     sites.chain(grants).collect()
 }
 
-/// What [`text`] wrote; what can't be read is left out: the mesh is found by any of it.
+/// Parses the output of [`text`]. Unreadable lines are skipped, because any seed is enough to find the mesh.
 pub(super) fn read(text: &str) -> FallbackSites {
     let mut others = FallbackSites::default();
     for (first, rest) in text.lines().filter_map(|line| line.split_once(' ')) {

@@ -1,4 +1,4 @@
-//! A node joins: an invitation taken up, with what the node has or without.
+//! Joining a mesh by invitation, with or without the node's existing data.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -17,28 +17,28 @@ use crate::mesh::invitation::{InvitationToken, InvitationTokenError};
 use crate::mesh::site::leaving::has_left;
 use storage::meta::MeshMembership;
 
-/// How soon a machine asks again that waits to be approved.
+/// The retry interval of a machine that waits for approval.
 const ASK_AGAIN: Duration = Duration::from_secs(5);
 
-/// How long a newcomer's farewell may take to leave. Who let it in waits for nothing but that.
+/// The timeout for sending a newcomer's close message, which is all that the inviter waits for.
 const LAST_WORDS: Duration = Duration::from_millis(200);
 
-/// Why a node did not join, or takes no part.
+/// A failure to join a mesh, or to start the mesh runtime.
 #[derive(Debug, thiserror::Error)]
 pub enum MeshStart {
     /// The invitation can't be read.
     #[error(transparent)]
     Token(#[from] InvitationTokenError),
-    /// The data directory was used.
+    /// The data directory already holds data.
     #[error(
         "{0} already holds a node's data: bring the data along (--with-data), or join with an empty directory \
          (--data DIR)"
     )]
     Used(String),
-    /// It is in a mesh with others.
+    /// The node is in a mesh with other sites.
     #[error("this node is in a mesh with other sites: leave that mesh first (`portolan mesh leave`)")]
     WithOthers,
-    /// It joined before, with data that is not all in that mesh yet.
+    /// The node joined before, and has not finished importing its data into that mesh.
     #[error(
         "this node is still migrating its data into its current mesh: finish that first (`portolan mesh migration`)"
     )]
@@ -49,13 +49,13 @@ pub enum MeshStart {
     /// The endpoint can't be opened.
     #[error("the mesh endpoint: {0}")]
     Endpoint(#[from] EndpointError),
-    /// The site that invited was not reached.
+    /// The inviting site was not reached.
     #[error(
         "the inviting site was not reached: {0}. Check the UDP or TCP route to it, and that the invitation has \
          not expired"
     )]
     NotMet(#[from] HelloError),
-    /// It did not take this node in.
+    /// The inviting site did not admit this node.
     #[error(transparent)]
     NotJoined(#[from] MeshJoinError),
     /// The store.
@@ -63,7 +63,7 @@ pub enum MeshStart {
     Records(#[from] io::Error),
 }
 
-/// A door nobody comes in by: a newcomer only goes out.
+/// Admission that rejects every peer: a newcomer only makes outgoing connections.
 #[derive(Debug)]
 struct Shut(MeshId);
 
@@ -81,8 +81,8 @@ impl Door for Shut {
     }
 }
 
-/// Takes up an invitation, while no node runs; answers with what the site is called. `with_data`: what the node has comes
-/// along. `tell` hears what a person has to do meanwhile.
+/// Accepts an invitation while no node runs, and returns the site's name. `with_data`: the node's data is imported.
+/// `tell` receives instructions for the user meanwhile.
 pub fn join_mesh(
     config: &Config,
     world: &World,
@@ -128,8 +128,8 @@ pub(super) async fn take_up(
     Ok(membership.site().unwrap_or_default())
 }
 
-/// The same for a node that has a life of its own: who it was and what it knows move aside, to be brought into the mesh when it
-/// runs. It keeps its key, unless that mesh has ended it. Nothing has changed when this fails.
+/// Accepts an invitation for a node with existing data. Its identity and metadata move aside, to be imported into the
+/// mesh when it runs. It keeps its key, unless that mesh has revoked it. Nothing has changed when this fails.
 pub(super) async fn take_up_with_data(
     config: &Config,
     world: &World,
@@ -141,18 +141,18 @@ pub(super) async fn take_up_with_data(
     if earlier::is_there(&*world.fs, data).map_err(|error| ServeError::Data(data.display().to_string(), error))? {
         return Err(MeshStart::Migrating.into());
     }
-    // Held until it is decided, so that no node starts meanwhile.
+    // Held until the join commits, so that no node starts meanwhile.
     let scope = TaskScope::new();
     let mut ground = Ground::open(config, world, &scope)?;
     let joined = async {
         if is_with_others(&ground).await? {
             return Err(MeshStart::WithOthers.into());
         }
-        // What was done until now is told by who it was.
+        // Earlier events are logged under the node's old identity.
         ground.audit.drain(ground.store.meta()).await?;
         let mut another_key = false;
         let (membership, others) = match admitted(&ground.secret, &token, config, world, tell).await {
-            // It comes back to a mesh that it left, where its key has ended for good.
+            // It returns to a mesh that it left, where its key is permanently revoked.
             Err(MeshStart::NotJoined(MeshJoinError::Refused(JoinRefusal::Ended))) if config.storage.key.is_none() => {
                 another_key = true;
                 let another = identity::another_key(&*world.fs, data, &world.entropy)?;
@@ -168,13 +168,13 @@ pub(super) async fn take_up_with_data(
     ground.engines.stop(WORKERS_END).await;
     drop(ground);
     let site = joined?;
-    // What is left would be done by the next start, too; who joins hears now if it can't be.
+    // The next start would also do the rest, but this way the user sees a failure now.
     let _lock = ground::lock(&*world.fs, data)?;
     earlier::complete(config, world)?;
     Ok(site)
 }
 
-/// An invitation in the configuration is taken up by a new node alone: who expects it of one that has data is told.
+/// Warns that a configured invitation to another mesh is ignored: only a new node accepts one.
 pub(super) fn warn_of_another_mesh(config: &Config, root: NodeKey) {
     let token = config.mesh.join.as_deref().and_then(|token| token.parse::<InvitationToken>().ok());
     if token.is_some_and(|token| token.root != root) {
@@ -194,7 +194,7 @@ async fn is_with_others(ground: &Ground) -> Result<bool, ServeError> {
     Ok(!is_alone && !has_left(meta).await?)
 }
 
-/// Asks to be let in, and believes the answer as far as the token's root proves it.
+/// Requests admission, and trusts the response only as far as the token's root proves it.
 async fn admitted(
     secret: &NodeSecret,
     token: &InvitationToken,
@@ -247,7 +247,7 @@ async fn ask(
     if marked.is_some() {
         let _ = world.fs.remove_file(&marker);
     }
-    // Its port is nobody's, so nobody has to wait until the last packet for it is gone; only the farewell has to leave.
+    // Nobody reuses its port, so there is no need to wait for the last packet; only the close message has to be sent.
     tokio::select! {
         () = endpoint.shut() => {}
         () = world.clock.sleep(LAST_WORDS) => {}
@@ -255,7 +255,7 @@ async fn ask(
     outcome
 }
 
-/// Whether to ask again: a person has to approve this machine, or the site that is to do so is away for a while.
+/// Whether to retry: a user has to approve this machine, or the approving site is temporarily unreachable.
 const fn is_to_wait<T>(outcome: &Result<T, MeshStart>, waits: bool) -> bool {
     match outcome {
         Err(MeshStart::NotJoined(MeshJoinError::Refused(JoinRefusal::Waits))) => true,

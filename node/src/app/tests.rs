@@ -1,4 +1,4 @@
-//! Opening, rebuilding, and what runs now and then.
+//! Tests of opening, rebuilding and periodic tasks.
 
 mod away;
 mod backup;
@@ -31,7 +31,7 @@ async fn opens(config: &Config) -> Result<(), ServeError> {
     Ok(())
 }
 
-/// Moves all events to the audit log; the last one's position.
+/// Moves all events to the audit log, and returns the last one's position.
 async fn audited(config: &Config) -> u64 {
     let scope = TaskScope::new();
     let mut ground = Ground::open(config, &World::real(), &scope).unwrap();

@@ -23,7 +23,7 @@ pub(super) struct ProxyTunnels {
 }
 
 impl ProxyTunnels {
-    /// Has the endpoint use the configured proxy, if there is one.
+    /// Makes the endpoint use the configured proxy, if there is one.
     pub(super) fn install(endpoint: &Endpoint, config: &Config, clock: &Arc<dyn Clock>) -> Option<Arc<Self>> {
         let proxy = config.proxy.outbound().ok()??;
         let tunnels = Arc::new(Self { proxy, clock: Arc::clone(clock), failure: Mutex::default() });

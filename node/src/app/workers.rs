@@ -1,4 +1,4 @@
-//! The tasks that run as long as the node does, and its short periodic chores. Long work is a job: see `services::jobs`.
+//! The tasks that run as long as the node does, and its short periodic tasks. Long work is a job: see `services::jobs`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,27 +15,27 @@ use crate::world::RealNetwork;
 use storage::audit::Audit;
 use storage::store::Store;
 
-/// How often due jobs are started.
+/// The interval for starting due jobs.
 const JOBS_PERIOD: Duration = Duration::from_secs(1);
 
-/// How often it is looked whether a provider or the issuer of a workload has to be asked.
+/// The interval for checking whether a provider or a workload issuer has to be queried.
 const ISSUERS_PERIOD: Duration = Duration::from_secs(1);
-/// How often events are moved to the audit log.
+/// The interval for moving events to the audit log.
 const AUDIT_PERIOD: Duration = Duration::from_secs(1);
 
-/// Pulls are counted in memory and noted this often: what a crash loses of the counts.
+/// The interval for storing the pull counts from memory. A crash loses at most this much.
 const PULLS_PERIOD: Duration = Duration::from_secs(5);
 
-/// How often the numbers of the mesh are worked out.
+/// The interval for computing the mesh metrics.
 const MESH_PERIOD: Duration = Duration::from_secs(5);
 
-/// How often what the caches of other registries hold is written down, and room is made.
+/// The interval for saving the proxy cache index and evicting content.
 const CACHES_PERIOD: Duration = Duration::from_secs(3);
 
-/// How often expired sessions are given up and the ballast is looked after.
+/// The interval for removing expired sessions and maintaining the ballast.
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(30);
 
-/// Events that wait for the audit log longer than this are left for the next turn.
+/// The timeout for draining events to the audit log; the rest wait for the next round.
 const AUDIT_LIMIT: Duration = Duration::from_secs(60);
 
 impl Node {
@@ -156,7 +156,7 @@ impl Node {
     }
 }
 
-/// Does `chore` after each pause of `period`, until `scope` stops. A panic ends one turn only.
+/// Runs `chore` after each pause of `period`, until `scope` stops. A panic ends only one round.
 pub(super) fn repeat<F: Future<Output = ()> + Send + 'static>(
     scope: &TaskScope,
     clock: Arc<dyn Clock>,
@@ -178,15 +178,15 @@ pub(super) fn repeat<F: Future<Output = ()> + Send + 'static>(
     });
 }
 
-/// When the audit log is written to.
+/// The condition for draining events to the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Drain {
     Always,
     IfAnyWaits,
 }
 
-/// Moves what waits into the audit log, on a thread that may wait for the disk. Mostly nothing waits.
-/// Returns the number of new entries.
+/// Moves pending events into the audit log, on a thread that may block on the disk. Usually there are none. Returns the
+/// number of new entries.
 pub(super) async fn drain_audit(scope: TaskScope, audit: Arc<Audit>, when: Drain) -> u64 {
     if when == Drain::IfAnyWaits && audit.is_idle().await {
         return 0;
@@ -200,13 +200,13 @@ pub(super) async fn drain_audit(scope: TaskScope, audit: Arc<Audit>, when: Drain
         Ok(Ok(Ok(entries))) => return entries,
         Ok(Ok(Err(error))) => tracing::error!(%error, "events stay queued: they could not be written to the audit log"),
         Ok(Err(_)) => tracing::warn!("events stay queued: writing the audit log took too long"),
-        // Said where it happened.
+        // Already logged where it happened.
         Err(LostTask(_)) => {}
     }
     0
 }
 
-/// Notes the pulls that were counted. What can't be noted now is tried again with the next.
+/// Stores the pull counts. Counts that can't be stored now are retried with the next batch.
 pub(super) async fn note_pulls(registry: Registry) {
     if let Err(error) = registry.note_pulls().await {
         tracing::warn!(%error, "pull counts could not be stored yet");

@@ -1,7 +1,7 @@
-//! Memory for downloads, used again and again: a fresh buffer for each read would be zeroed and faulted in each time.
+//! A pool of download buffers: a fresh buffer for each read would be zeroed and faulted in each time.
 //!
-//! Two sizes, because most blobs are small; a bounded number of each is kept when not in use. Of the large ones a bounded number
-//! is in use: HTTP/2 takes a block for each stream before its client wants it.
+//! There are two sizes, because most blobs are small, and a bounded number of each is kept idle. The large ones in use
+//! are bounded too, because HTTP/2 takes a block for each stream before its client wants it.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError};
@@ -18,11 +18,11 @@ pub const SMALL: usize = 64 * 1024;
 /// Memory kept in blocks of each size while nobody uses them.
 const KEPT: usize = 4 << 20;
 
-/// Large blocks in use at the same time; who comes then gets small ones.
+/// Most large blocks in use at once; further callers get small ones.
 const MOST_LARGE: usize = (128 << 20) / BLOCK;
 
-/// Reads from the disk at the same time, all downloads together: enough to keep it busy, few enough that threads which
-/// copy cold blobs do not push aside those that serve hot ones.
+/// Most concurrent disk reads of all downloads: enough to keep the disk busy, few enough that threads which copy cold
+/// blobs do not starve those that serve hot ones.
 const DISK_READS: usize = 4;
 
 /// The blocks not in use. Cheap to clone; all clones share them.
@@ -51,7 +51,7 @@ impl Shelves {
     }
 }
 
-/// A block in use; its memory goes back when it, or the [`Bytes`] made of it, is dropped.
+/// A block in use. Its memory returns to the pool when it, or the [`Bytes`] made of it, is dropped.
 #[derive(Debug)]
 pub struct Block {
     memory: Vec<u8>,
@@ -60,13 +60,13 @@ pub struct Block {
 }
 
 impl Blocks {
-    /// A turn at the disk, for a read that has to wait for it.
+    /// Acquires a permit for a read that has to wait for the disk.
     pub async fn turn(&self) -> Option<SemaphorePermit<'_>> {
         // Never closed: without a permit the read simply goes ahead.
         self.0.disk.acquire().await.ok()
     }
 
-    /// A block of `len` bytes, or of fewer, whose content is whatever was there before.
+    /// Takes a block of at most `len` bytes, with stale content.
     #[must_use]
     pub fn take(&self, len: usize) -> Block {
         let is_large = len > SMALL && self.0.lent.load(Ordering::Relaxed) < MOST_LARGE;

@@ -1,10 +1,11 @@
-//! Bodies, both ways.
+//! Request and response bodies.
 //!
-//! A request body is read piece by piece, with a deadline for each piece and a least rate over many; one that is
-//! collected has a deadline for the whole. Without those a byte a minute would hold a connection for days. A response body is nothing, bytes in memory, or
-//! pieces of an open file: read inline (or left to `sendfile`) while the page cache has them, else on the blocking pool with one block of
-//! read-ahead, so a download holds at most two blocks besides what the connection has queued. Blocks are reused. A file
-//! that ends early or can't be read breaks the connection: a client must never take a short body for a whole one.
+//! A request body is read in chunks, with a timeout for each chunk and a minimum rate over many; a collected body has a
+//! timeout for the whole. Without those a byte a minute would hold a connection for days. A response body is empty,
+//! bytes in memory, or parts of an open file: read inline (or left to `sendfile`) while the page cache has them, else
+//! on the blocking pool with one block of read-ahead, so a download holds at most two blocks besides what the
+//! connection has queued. Blocks are reused. A file that ends early or can't be read breaks the connection: a client
+//! must never mistake a truncated body for a whole one.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -34,24 +35,24 @@ use crate::workers::{LostTask, TaskScope};
 /// Largest block read from a file at once.
 pub const BLOCK: usize = 512 * 1024;
 
-/// Longest time for the whole of a small body ([`Receiving::collect_short`]), which one packet or two carry: anyone
-/// may send those, without log-in.
+/// Timeout for the whole of a small body ([`Receiving::collect_short`]), which fits into a packet or two. Anyone may
+/// send those, without log-in.
 const SHORT: Duration = Duration::from_secs(30);
 
-/// Least bytes for each second that is waited for a body, over a period of `idle`. Far below the slowest link that
-/// could push an image at all.
+/// Minimum bytes per second of waiting for a body, over a period of `idle`. Far below the slowest link that could push
+/// an image at all.
 const LEAST_RATE: u128 = 1024;
 
-/// Why a body ended before its end.
+/// The reason why a body was truncated.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
-    /// The disk failed under a download.
+    /// A disk read failed during a download.
     #[error("a blob can't be read: {0}")]
     Read(#[from] io::Error),
     /// The task that read it is gone.
     #[error(transparent)]
     Lost(#[from] LostTask),
-    /// The rest of it did not come.
+    /// The rest could not be fetched.
     #[error("a blob's download failed while it was being served: {0}")]
     Fetch(#[from] FetchError),
     /// The body of a routed answer failed.
@@ -59,7 +60,7 @@ pub enum BodyError {
     Routed(#[from] axum::Error),
 }
 
-/// Where the bytes of a request come from.
+/// The source of a request's bytes.
 #[derive(Debug)]
 pub enum Source {
     /// A connection.
@@ -74,14 +75,14 @@ pub struct Receiving {
     source: Source,
     idle: Duration,
     taken: u64,
-    /// Time waited, and bytes that came, since the rate was last looked at.
+    /// The time waited and the bytes received since the last rate check.
     window: (Duration, usize),
-    /// All of it, once a short body was collected: another site may have to be told.
+    /// The whole of a collected short body, kept because it may have to be forwarded.
     short: Option<Bytes>,
 }
 
 impl Receiving {
-    /// A body whose pieces may each take `idle` to come.
+    /// A body with a timeout of `idle` for each chunk.
     #[must_use]
     pub const fn new(source: Source, idle: Duration) -> Self {
         Self { source, idle, taken: 0, window: (Duration::ZERO, 0), short: None }
@@ -108,7 +109,7 @@ impl Receiving {
         }
     }
 
-    /// The next piece, never empty; `None` at the end.
+    /// Returns the next chunk, never empty; `None` at the end.
     ///
     /// # Errors
     /// 408 when the client stalls or trickles, 400 when the connection breaks.
@@ -125,7 +126,7 @@ impl Receiving {
             };
             let Ok(frame) = frame else { return Err(stalled()) };
             let Some(frame) = frame.transpose().map_err(|e| broken(&e))? else { return Ok(None) };
-            // Trailers say nothing here.
+            // Trailers are ignored.
             let Ok(data) = frame.into_data() else { continue };
             if self.trickles(began.elapsed(), data.len()) {
                 return Err(stalled());
@@ -137,8 +138,8 @@ impl Receiving {
         }
     }
 
-    /// Notes a wait for the client, and what it brought; whether the client has been below the least rate for a whole
-    /// period. Only waiting counts: a disk of ours that is slow is not the client's fault.
+    /// Records a wait for the client and the bytes received. Returns whether the client has been below the minimum rate
+    /// for a whole period. Only waiting counts, so a slow local disk does not count against the client.
     fn trickles(&mut self, waited: Duration, brought: usize) -> bool {
         self.window.0 += waited;
         self.window.1 = self.window.1.saturating_add(brought);
@@ -149,10 +150,11 @@ impl Receiving {
         (brought as u128) * 1000 < LEAST_RATE * waited.as_millis()
     }
 
-    /// The whole body, if it has at most `limit` bytes and comes within the time that one piece may take elsewhere.
+    /// Collects a body of at most `limit` bytes, within the timeout that otherwise applies to one chunk.
     ///
     /// # Errors
-    /// 413 when it has more, 429 when it is large and the party has used up its budget, and those of [`Receiving::next`].
+    /// 413 when it has more, 429 when it is large and the party has used up its budget, and those of
+    /// [`Receiving::next`].
     pub(super) async fn collect(
         &mut self,
         limit: usize,
@@ -209,7 +211,7 @@ fn broken(error: &hyper::Error) -> Error {
     Error::bad("SIZE_INVALID", "the request body is incomplete: send it again").cause(error)
 }
 
-/// One piece of a response.
+/// One chunk of a response.
 #[derive(Clone, Debug)]
 pub enum Piece {
     /// These bytes.
@@ -265,7 +267,7 @@ impl Body {
         Self { kind: Kind::File(Box::new(body)), exchange: None, share: None }
     }
 
-    /// Has the cached pieces of a file sent by `sendfile`, if the connection has a queue for that.
+    /// Sends the cached parts of a file by `sendfile`, if the connection has a queue for that.
     pub(super) fn through(mut self, queue: Option<&PartQueue>) -> Self {
         if let Kind::File(body) = &mut self.kind {
             body.queue = queue.cloned();
@@ -278,7 +280,7 @@ impl Body {
         Self { kind: Kind::Cached(Some(part), queue.clone()), exchange: None, share: None }
     }
 
-    /// Pieces of a blob while it comes from elsewhere, and text between them.
+    /// Parts of a blob that is still being fetched, and text between them.
     #[must_use]
     pub fn following(follower: DownloadReader, pieces: Vec<Piece>, blocks: &Blocks, scope: &TaskScope) -> Self {
         Self {
@@ -400,7 +402,7 @@ struct FileBody {
     left: u64,
     blocks: Blocks,
     scope: TaskScope,
-    /// A block on its way from the disk.
+    /// A disk read in progress.
     reading: Option<Reading>,
     queue: Option<PartQueue>,
 }
@@ -440,7 +442,7 @@ impl FileBody {
         bytes
     }
 
-    /// The next bytes if they can be had without waiting. `None`: there are none left, or a read was begun.
+    /// The next bytes if they are available without blocking. `None`: there are none left, or a read was started.
     fn next_inline(&mut self) -> io::Result<Option<Bytes>> {
         let part = match self.pieces.front() {
             None => return Ok(None),
@@ -493,7 +495,7 @@ impl FileBody {
         let (file, scope, blocks) = (Arc::clone(&self.file), self.scope.clone(), self.blocks.clone());
         self.reading = Some(Box::pin(async move {
             let reads = scope.clone();
-            // By itself: a client that reads slowly asks seldom how far it is, and must not keep the turn meanwhile.
+            // In its own task: a slow client polls rarely, and must not hold the disk permit meanwhile.
             let read = scope.run("turn of a download", async move {
                 let _turn = blocks.turn().await;
                 reads.run_blocking("read blob", move || fill(&*file, block, at)).await
@@ -502,7 +504,7 @@ impl FileBody {
         }));
     }
 
-    /// The disk was waited for, so it will be again: begin the next block while this one is sent.
+    /// Starts reading the next block while this one is sent, since a read that blocked will likely block again.
     fn read_ahead(&mut self, cx: &mut Context<'_>) {
         let Some(Piece::Part(part)) = self.pieces.front().cloned() else { return };
         let want = usize::try_from(part.len()).unwrap_or(usize::MAX).min(BLOCK);
@@ -520,10 +522,10 @@ fn fill(file: &dyn File, mut block: Block, at: u64) -> io::Result<Block> {
     Ok(block)
 }
 
-/// Reads all of `buf`, waiting for the disk; a file that ends before is an error.
+/// Fills `buf`, blocking on the disk; a file that ends earlier is an error.
 ///
 /// # Errors
-/// `UnexpectedEof`, or what the operating system says.
+/// `UnexpectedEof`, or the operating system's error.
 pub fn read_whole(file: &dyn File, buf: &mut [u8], at: u64) -> io::Result<()> {
     let mut done = 0;
     while done < buf.len() {

@@ -1,4 +1,4 @@
-//! A budget for large bodies in memory: unread answers, or requests that are collected. State: the bytes of each party.
+//! A budget for large bodies in memory: unread responses, or collected requests. State: the bytes of each party.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError};
@@ -28,7 +28,8 @@ pub(super) struct MemoryShare {
 }
 
 impl MemoryBudget {
-    /// `None` when the budget is used up. As much again is kept for parties that hold nothing.
+    /// Takes a share; `None` when the budget is used up. The same amount again is reserved for parties that hold
+    /// nothing.
     pub(super) fn take(&self, party: Party, bytes: u64) -> Option<MemoryShare> {
         let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let own = held.get(&party).copied().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! One request as a handler sees it: its head, who is asking, and the way to a permit.
+//! The request context of a handler: the request head, the caller, and the methods that obtain permits.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,19 +20,20 @@ use crate::policy::{AccessDenial, CatalogPermit, Gate, Permit, PushRight, Reposi
 use crate::registry::Registry;
 use crate::workers::places::client_network;
 
-/// What is said of a wrong password where not everybody logs in: the same for all names, so that nobody learns who there is.
+/// The message for a wrong password at a site where not every account may log in. It is the same for all names, so it
+/// reveals no accounts.
 const NOT_HERE: &str = "wrong name or password, or this account may not log in at this site: `portolan user login-at \
                         NAME SITE` at an authority";
 
-/// The same while a directory does not answer.
+/// The message for a wrong password while a directory is unreachable.
 pub(super) const DIRECTORY_AWAY: &str = "wrong name or password, or the directory that knows them can't be reached. Until \
                                          it is back, only passwords that it accepted recently work";
 
-/// What is said of an access key, whatever is wrong with it.
+/// The message for any invalid access key.
 const NO_KEY: &str = "this access key is not valid for this user name at this site. It may have expired or been deleted, or \
                       the account's provider has to confirm it again: log in to the console";
 
-/// What is said of the token of a workload.
+/// The message for a rejected workload token.
 const NO_TRUST: &str =
     "no workload trust accepts this token: an administrator sees why with `portolan identity workload test`";
 
@@ -41,23 +42,23 @@ pub(super) const SESSION_COOKIE: &str = "sid";
 
 const X_REQUESTED_WITH: &str = "x-requested-with";
 
-/// One request, its body apart.
+/// One request, without its body.
 #[derive(Clone, Debug)]
 pub(super) struct Call {
     pub(super) app: Arc<AppState>,
     pub(super) origin: Arc<Origin>,
-    /// Where the request comes from: what counts for an address counts for this one.
+    /// The client, whose address is used for all per-address accounting.
     pub(super) client: Client,
     pub(super) head: request::Parts,
     pub(super) id: Arc<str>,
     pub(super) principal: Principal,
-    /// Whether credentials were shown at all; [`Call::identify`] found them good.
+    /// Whether credentials were presented at all; [`Call::identify`] found them valid.
     pub(super) shown: bool,
     /// The tag of its route in the administration API, once that is known.
     pub(super) route_tag: &'static str,
 }
 
-/// Goes into the audit log when it is dropped with its name.
+/// A guard that audits a failed log-in if it is dropped with its name set.
 struct FailedLogin<'c> {
     call: &'c Call,
     name: Option<&'c str>,
@@ -73,7 +74,7 @@ impl Drop for FailedLogin<'_> {
 }
 
 impl Call {
-    /// A request nobody has looked at yet: anonymous.
+    /// Creates the context of a request, which is anonymous until it is authenticated.
     pub(super) fn new(app: Arc<AppState>, origin: Arc<Origin>, head: request::Parts, id: Arc<str>) -> Self {
         let client = Client::new(origin.peer, origin.tls, &head.headers, &app.parts.settings.proxies);
         if let Some(proxy) = client.silent_proxy {
@@ -82,7 +83,7 @@ impl Call {
         Self { app, origin, client, head, id, principal: Principal::anonymous(), shown: false, route_tag: "" }
     }
 
-    /// Finds out who is asking. `help` is what a client is told would help, when its credentials are no good.
+    /// Authenticates the caller. `help` makes the challenge for invalid credentials.
     pub(super) async fn identify(&mut self, help: impl FnOnce() -> Challenge) -> Result<(), Error> {
         let credentials = match self.credentials() {
             Ok(credentials) => credentials,
@@ -92,7 +93,7 @@ impl Call {
             }
         };
         let outcome = match self.authenticate(&credentials).await {
-            // A browser shows its cookie long after the session is over.
+            // A browser sends its cookie long after the session has ended.
             Err(AuthError::Invalid) if matches!(credentials, ClientCredentials::Session(_)) => {
                 Ok(Principal::anonymous())
             }
@@ -115,8 +116,9 @@ impl Call {
         Ok(())
     }
 
-    /// Refuses a caller whose password, key or session has ended since [`Call::identify`]. Ask after every wait whose length
-    /// the caller controls: else a thief keeps one request open, and finishes it after the password was changed.
+    /// Rejects a caller whose password, key or session has ended since [`Call::identify`]. Call it after every wait
+    /// whose length the caller controls; otherwise a thief could keep a request open, and finish it after the password
+    /// was changed.
     pub(super) fn confirm_caller(&self, help: impl FnOnce() -> Challenge) -> Result<(), Error> {
         if self.principal.is_anonymous() {
             return Ok(());
@@ -134,8 +136,8 @@ impl Call {
         Ok(bytes)
     }
 
-    /// Finds out whose name and password a form holds. A wrong one is told of; what comes of a right one is the caller's
-    /// to tell.
+    /// Authenticates the name and password of a form. A failure is audited here; the caller audits the outcome of a
+    /// success.
     pub(super) async fn check(&self, name: &str, password: &str) -> Result<Principal, AuthError> {
         let credentials = ClientCredentials::Basic { name: name.to_owned(), password: ClientSecret::new(password) };
         let outcome = self.authenticate(&credentials).await;
@@ -143,7 +145,7 @@ impl Call {
         outcome.map(|principal| principal.from(self.client.address))
     }
 
-    /// What a client is told whose name and password made no principal.
+    /// The error for a client whose name and password were rejected.
     pub(super) fn not_let_in(&self, error: AuthError, shown: &ClientSecret, help: Challenge) -> Error {
         if matches!(error, AuthError::Invalid) && (shown.is_jwt() || shown.is_access_key()) {
             return Error::unauthorized(help.invalid_token(), if shown.is_jwt() { NO_TRUST } else { NO_KEY });
@@ -167,7 +169,7 @@ impl Call {
         });
     }
 
-    /// Checks credentials, and has the audit log tell of a password that is wrong or whose client does not wait for the answer.
+    /// Checks credentials, and audits a password that is wrong or whose client does not wait for the response.
     async fn authenticate(&self, credentials: &ClientCredentials) -> Result<Principal, AuthError> {
         let name = if let ClientCredentials::Basic { name, .. } = credentials { Some(name.as_str()) } else { None };
         let is_workload = matches!(credentials, ClientCredentials::Bearer(token) if token.is_jwt());
@@ -178,9 +180,9 @@ impl Call {
         outcome
     }
 
-    /// What the request brought. Two `Authorization` headers are two opinions, so none.
+    /// The request's credentials. Two `Authorization` headers are ambiguous, and neither is used.
     pub(super) fn credentials(&self) -> Result<ClientCredentials, credentials::Malformed> {
-        // No password is to be said there, so none is listened to.
+        // Passwords must not be sent to that listener, so credentials are ignored.
         if let Surface::Mirror(_) = self.origin.surface {
             return Ok(ClientCredentials::None);
         }
@@ -196,12 +198,12 @@ impl Call {
         }
     }
 
-    /// The site that handed the request on.
+    /// The site that forwarded the request.
     pub(super) fn through(&self) -> Option<&Through> {
         self.origin.through.as_ref()
     }
 
-    /// The session a browser's cookie names: for what browsers use, and not for registry clients.
+    /// The session in a browser's cookie. It applies to the paths that browsers use, and not to registry clients.
     fn session(&self) -> Option<ClientSecret> {
         if !["/api/", "/c/"].iter().any(|below| self.path().starts_with(below)) {
             return None;
@@ -223,8 +225,8 @@ impl Call {
         &self.app.parts.authenticator
     }
 
-    /// Who the request counts for: the client's address, or its network, or the site it came over. The operator's socket
-    /// has none.
+    /// The party that the request is accounted to: the client's address, its network, or the forwarding site. The
+    /// operator's socket has none.
     pub(super) fn party(&self) -> Option<IpAddr> {
         self.through().map(Through::party).or_else(|| self.client.address.map(client_network))
     }
@@ -233,7 +235,7 @@ impl Call {
         &self.head.method
     }
 
-    /// Where the answer may queue parts of files for `sendfile`. HTTP/2 cuts bodies into frames, so it has to copy.
+    /// The queue for file parts to send by `sendfile`. HTTP/2 cuts bodies into frames, so it has to copy.
     pub(super) fn part_queue(&self) -> Option<&super::sendfile::PartQueue> {
         self.origin.traffic.parts.get().filter(|_| self.head.version <= http::Version::HTTP_11)
     }
@@ -246,7 +248,7 @@ impl Call {
         &self.head.headers
     }
 
-    /// The text of a header; `None` when it is absent or no text.
+    /// The text of a header; `None` when it is absent or not text.
     pub(super) fn header(&self, name: impl http::header::AsHeaderName) -> Option<&str> {
         self.head.headers.get(name).and_then(|value| value.to_str().ok())
     }
@@ -280,7 +282,7 @@ impl Call {
         tags.map(str::trim).any(|tag| tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == etag)
     }
 
-    /// Whether a page in a browser asks: one with a session, even an expired one, or the console.
+    /// Whether the request is from a browser page: one with a session, even an expired one, or the console.
     pub(super) fn is_from_page(&self) -> bool {
         self.header(X_REQUESTED_WITH) == Some("portolan-console")
             || matches!(self.credentials(), Ok(ClientCredentials::Session(_)))
@@ -299,7 +301,7 @@ impl Call {
         self.header(http::header::CONTENT_LENGTH).and_then(|text| text.parse().ok())
     }
 
-    /// The host the client used, when it is one; HTTP/2 has it in the URL.
+    /// The host that the client used, if it is valid; HTTP/2 has it in the URL.
     pub(super) fn host(&self) -> Option<&str> {
         let authority = self.head.uri.authority().map(http::uri::Authority::as_str);
         authority.or_else(|| self.header(HOST)).filter(|host| challenge::is_host(host))
@@ -318,12 +320,12 @@ impl Call {
         }
     }
 
-    /// The same, where it is known: a forwarded request does not say it.
+    /// The base URL, if it is known: a forwarded request does not carry it.
     pub(super) fn known_base(&self) -> Option<String> {
         (self.through().is_none() || self.app.parts.settings.public_url.is_some()).then(|| self.base())
     }
 
-    /// A permit for `R` in `name`, or what would help.
+    /// Obtains a permit for `R` in `name`, or fails with a challenge.
     pub(super) fn permit<R: RepositoryRight>(&self, name: &RepositoryName) -> Result<Permit<R>, Error> {
         self.permit_or(name, || Challenge::repository(name, R::ACTION))
     }
@@ -347,7 +349,7 @@ impl Call {
                 && self.principal.scope_names(name)
                 && !self.gate().allows(&self.principal, R::ACTION, name)
             {
-                // Another token would not help. The words are the same for an absent project.
+                // Another token would not help. The message is the same for an absent project.
                 let advice = "check the name, or ask an administrator of the project";
                 let why = format!("this account has no right to {} in {name}: {advice}", R::ACTION.as_str());
                 return Error::unauthorized(help().insufficient(), why);
@@ -356,7 +358,7 @@ impl Call {
         })
     }
 
-    /// As [`Call::permit`], for one question among several: no error, no challenge.
+    /// As [`Call::permit`], for one check among several: no error, no challenge.
     pub(super) fn may<R: RepositoryRight>(&self, name: &RepositoryName) -> Option<Permit<R>> {
         self.gate().permit::<R>(&self.principal, name).ok()
     }

@@ -1,7 +1,8 @@
-//! `WWW-Authenticate`: what would help one who was not let in, and where to get it.
+//! `WWW-Authenticate` challenges: the credentials that a rejected client needs, and where to get them.
 //!
 //! The realm is the token service under the name the client used: the configured public URL, else the `Host` it sent,
-//! taken only when it is a host and a port and nothing else; with the scheme that the client speaks ([`super::client`]).
+//! accepted only when it is a host and a port and nothing else; with the scheme that the client speaks
+//! ([`super::client`]).
 
 use http::HeaderValue;
 use protocol::RepositoryName;
@@ -9,15 +10,15 @@ use protocol::RepositoryName;
 use crate::auth::RepositoryAction;
 use crate::auth::authenticator::SERVICE;
 
-/// The token shown is good and holds too little (RFC 6750).
+/// The error code for a valid token with too small a scope (RFC 6750).
 const INSUFFICIENT: &str = "insufficient_scope";
 
-/// What a token would have to hold.
+/// A challenge, with the scope that a token needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Challenge {
     scope: String,
     error: Option<&'static str>,
-    /// Why one who showed something was not let in: Docker prints it.
+    /// The reason why a client with credentials was rejected. Docker prints it.
     denial: String,
     basic: bool,
 }
@@ -42,7 +43,7 @@ impl Challenge {
              project {project}"
         );
         if action == RepositoryAction::Push {
-            // Whether the project exists is not told.
+            // This does not reveal whether the project exists.
             denial += &format!("; to make a new project: portolan project create {project}");
         }
         Self { scope: format!("repository:{name}:{actions}"), denial, ..Self::default() }
@@ -76,14 +77,14 @@ impl Challenge {
         self
     }
 
-    /// The token shown is good and holds too little.
+    /// Marks the presented token as valid but insufficient.
     #[must_use]
     pub const fn insufficient(mut self) -> Self {
         self.error = Some(INSUFFICIENT);
         self
     }
 
-    /// The credentials shown are not good.
+    /// Marks the presented credentials as invalid.
     #[must_use]
     pub const fn invalid_token(mut self) -> Self {
         self.error = Some("invalid_token");
@@ -108,7 +109,7 @@ impl Challenge {
     }
 }
 
-/// Whether a `Host` header is a host (name, IPv4, bracketed IPv6) and perhaps a port: what may stand in a realm.
+/// Whether a `Host` header is a host (name, IPv4, bracketed IPv6) with an optional port, and so safe in a realm.
 #[must_use]
 pub fn is_host(text: &str) -> bool {
     if text.is_empty() || text.len() > 260 {

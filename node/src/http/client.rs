@@ -1,13 +1,13 @@
-//! Where a request comes from: the address of its client, and whether the client speaks HTTPS.
+//! The client of a request: its address, and whether it speaks HTTPS.
 //!
-//! Behind a proxy both are what the proxy says, and this is the one place where that is judged: a [`Peer`] tells its
-//! address to nobody else, so nothing can be counted for a connection that is meant for a client.
+//! Behind a proxy both come from the proxy's headers, and only this module evaluates them: a [`Peer`] exposes its
+//! address to no other code, so nothing meant for a client can be accounted to a connection.
 //!
-//! - That clients come by HTTPS is believed of everybody: it only sends passwords over a safer way. Nothing takes it
-//!   back.
-//! - An address is believed of the proxies that `http.trusted_proxies` names, from the last one on backwards: what
-//!   stands left of the first address that is none of them, anybody may have written. `X-Forwarded-For` goes before
-//!   `Forwarded`, since most proxies write that one and hand on what a client put into the other.
+//! - A claim that the client uses HTTPS is accepted from anybody, since it only sends passwords over a safer route.
+//!   Nothing overrides it.
+//! - An address is accepted from the proxies in `http.trusted_proxies`, from the last one backwards: anybody may have
+//!   written the entries left of the first untrusted address. `X-Forwarded-For` takes precedence over `Forwarded`,
+//!   since most proxies write the former and pass on whatever a client put into the latter.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -26,7 +26,7 @@ const X_REAL_IP: &str = "x-real-ip";
 pub struct Peer(SocketAddr);
 
 impl Peer {
-    /// The one at this address.
+    /// The peer at this address.
     #[must_use]
     pub const fn new(address: SocketAddr) -> Self {
         Self(address)
@@ -39,18 +39,18 @@ impl fmt::Debug for Peer {
     }
 }
 
-/// The proxies whose word of a client's address counts.
+/// The proxies that are trusted to report a client's address.
 #[derive(Clone, Debug, Default)]
 pub struct Proxies(Arc<[IpNet]>);
 
 impl Proxies {
-    /// Those in these networks.
+    /// Trusts the proxies in these networks.
     #[must_use]
     pub fn new(networks: Vec<IpNet>) -> Self {
         Self(networks.into())
     }
 
-    /// Whether this address is one of theirs.
+    /// Whether an address is that of a trusted proxy.
     #[must_use]
     pub fn have(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
@@ -58,14 +58,14 @@ impl Proxies {
     }
 }
 
-/// Who sent a request.
+/// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Client {
-    /// Its address. Who comes by the operator's socket or over another site has none.
+    /// Its address; `None` for the operator's socket and for forwarded requests.
     pub(super) address: Option<IpAddr>,
     /// Whether it speaks HTTPS, with this node or with a proxy in front of it.
     pub(super) secure: bool,
-    /// The proxy that hands the request on without a word about that.
+    /// The proxy that forwarded the request without reporting the scheme.
     pub(super) silent_proxy: Option<IpAddr>,
 }
 
@@ -84,8 +84,8 @@ impl Client {
     }
 }
 
-/// The first address that is no trusted proxy's, going back from the one that connected. A proxy that names nobody
-/// (`unknown`, `_hidden`, anything else that is no address) is as far as it goes.
+/// The first address that is not a trusted proxy's, going back from the one that connected. The search stops at a proxy
+/// that names no address (`unknown`, `_hidden` or the like).
 fn behind(peer: IpAddr, headers: &HeaderMap, proxies: &Proxies) -> IpAddr {
     let mut said: Vec<String> =
         texts(headers, X_FORWARDED_FOR).flat_map(|text| text.split(',')).map(unquoted).collect();
@@ -102,14 +102,14 @@ fn behind(peer: IpAddr, headers: &HeaderMap, proxies: &Proxies) -> IpAddr {
     client
 }
 
-/// Whatever proxies say of the scheme: each for the connection it had.
+/// The schemes that proxies report, each for its own connection.
 fn schemes(headers: &HeaderMap) -> Vec<String> {
     let plain = texts(headers, X_FORWARDED_PROTO).flat_map(|text| text.split(',')).map(unquoted);
     let said = plain.chain(elements(headers).filter_map(|element| parameter(element, "proto")));
     said.filter(|scheme| !scheme.is_empty()).collect()
 }
 
-/// The lines of a header. Of one that is no UTF-8 the end counts, which is what proxies added to the client's bytes.
+/// The lines of a header. Of a line that is not UTF-8, only the end is used, which is the part that proxies appended.
 fn texts<'h>(headers: &'h HeaderMap, name: &str) -> impl Iterator<Item = &'h str> {
     headers.get_all(name).iter().filter_map(|value| Some(value.as_bytes().utf8_chunks().last()?.valid()))
 }
@@ -121,13 +121,13 @@ fn elements(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     elements.filter(|element| !element.trim().is_empty())
 }
 
-/// What an element of `Forwarded` says under this name.
+/// The value of a parameter in an element of `Forwarded`.
 fn parameter(element: &str, name: &str) -> Option<String> {
     let mut pairs = split(element, ';').filter_map(|pair| pair.split_once('='));
     pairs.find(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| unquoted(value))
 }
 
-/// The parts of a text between separators that stand in no quotes.
+/// Splits a text at separators outside quotes.
 fn split(text: &str, separator: char) -> impl Iterator<Item = &str> {
     let (mut quoted, mut escaped) = (false, false);
     text.split(move |c| {

@@ -10,8 +10,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::traffic::Traffic;
 
-/// A connection whose input was not read stays open for the client to read its answer: until the input pauses for so
-/// long, for so long in all, and for so many bytes.
+/// The limits for lingering on a connection with unread input, so that the client can read its response: the longest
+/// pause in the input, the total time, and the bytes.
 const LINGER: (Duration, Duration, usize) = (Duration::from_millis(500), Duration::from_secs(10), 8 << 20);
 
 /// A stream whose bytes are counted, and which closes so that a last answer arrives.
@@ -21,7 +21,7 @@ pub(super) struct Counted<S> {
     closing: Option<Closing>,
 }
 
-/// What is left of the time and the bytes for closing.
+/// The time and bytes left for closing.
 struct Closing {
     quiet: Pin<Box<tokio::time::Sleep>>,
     until: tokio::time::Instant,
@@ -34,7 +34,7 @@ impl Closing {
         Self { quiet: Box::pin(tokio::time::sleep(LINGER.0)), until: now + LINGER.1, left: LINGER.2 }
     }
 
-    /// Reads and drops input; ready when there is none left, or no more of it is waited for.
+    /// Reads and discards input; ready at its end, or when a limit is reached.
     fn poll_drop<S: AsyncRead + Unpin>(&mut self, input: &mut S, cx: &mut Context<'_>) -> Poll<()> {
         let mut space = [0; 8192];
         loop {
@@ -85,8 +85,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Counted<S> {
         Pin::new(&mut self.inner).poll_flush(cx)
     }
 
-    /// A socket closed with input in it resets the connection, and the reset takes the answer from a client that is
-    /// still sending (a refused upload). So the input is read to its end, for a moment, once ours has ended.
+    /// Closing a socket with unread input resets the connection, and a client that is still sending (a refused upload)
+    /// then loses the response. So the input is drained briefly after the output has ended.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.closing.is_none() {
             ready!(Pin::new(&mut self.inner).poll_shutdown(cx))?;

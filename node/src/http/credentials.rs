@@ -1,14 +1,14 @@
-//! The `Authorization` header: what a request brought to say who it is (RFC 7617, RFC 6750). Pure.
+//! Parsing of the `Authorization` header (RFC 7617, RFC 6750).
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 
 use crate::auth::{ClientCredentials, ClientSecret};
 
-/// Longest header looked at, in bytes.
+/// Longest accepted header, in bytes.
 pub const MAX: usize = 8 * 1024;
 
-/// A header that names no credentials we can read. What it held is not repeated: it may be a secret.
+/// An unreadable header. The error omits its content, which may be a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the Authorization header can't be read: send Basic with base64 of name:password, or Bearer with a token")]
 pub struct Malformed;
@@ -39,7 +39,7 @@ fn basic(encoded: &str) -> Result<ClientCredentials, Malformed> {
     let text = String::from_utf8(bytes).map_err(|_| Malformed)?;
     let (name, password) = text.split_once(':').ok_or(Malformed)?;
     if name.is_empty() && password.is_empty() {
-        // What clients with an empty configuration send: nobody.
+        // Clients with an empty configuration send this. It means anonymous.
         return Ok(ClientCredentials::None);
     }
     if text.contains('\0') {

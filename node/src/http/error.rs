@@ -1,7 +1,7 @@
-//! An error as a client sees it: a status, OCI error codes, words a person can act on. What each error of the rooms
-//! becomes stands in `rooms`.
+//! An error as a client sees it: a status, OCI error codes, and an actionable message. `rooms` converts the errors of
+//! other modules.
 //!
-//! The client gets a code and what to do; the cause goes to the log under the request id and nowhere else.
+//! The client gets a code and advice; the cause goes only to the log, under the request id.
 
 mod rooms;
 
@@ -16,15 +16,15 @@ use super::challenge::Challenge;
 /// One entry of the body.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// The code, a word of the distribution specification where it has one.
+    /// The code, from the distribution specification where it has one.
     pub code: &'static str,
-    /// For people.
+    /// The human-readable message.
     pub message: Cow<'static, str>,
-    /// For programs.
+    /// Machine-readable details.
     pub detail: Option<Value>,
 }
 
-/// An answer that is not what was asked for.
+/// An error response.
 #[derive(Clone, Debug)]
 pub struct Error(Box<Parts>);
 
@@ -35,7 +35,7 @@ struct Parts {
     headers: Vec<(HeaderName, HeaderValue)>,
     challenge: Option<Challenge>,
     cause: Option<String>,
-    /// Whether a site that administers the mesh could do it.
+    /// Whether an authority could perform the request.
     for_authority: bool,
 }
 
@@ -72,7 +72,7 @@ impl Error {
         Self::absent("UNSUPPORTED", "there is nothing at this path")
     }
 
-    /// 405, with what the path does take.
+    /// 405, with the allowed methods.
     #[must_use]
     pub fn method(allow: &'static str) -> Self {
         Self::new(
@@ -83,7 +83,7 @@ impl Error {
         .header(ALLOW, HeaderValue::from_static(allow))
     }
 
-    /// 401, with what would help.
+    /// 401, with a challenge.
     #[must_use]
     pub fn unauthorized(challenge: Challenge, message: impl Into<Cow<'static, str>>) -> Self {
         let mut error = Self::new(StatusCode::UNAUTHORIZED, "UNAUTHORIZED", message);
@@ -118,13 +118,13 @@ impl Error {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "UNKNOWN", message).cause(cause)
     }
 
-    /// 503, to be tried again after so many seconds.
+    /// 503, with a retry delay in seconds.
     #[must_use]
     pub fn unavailable(after: u32, message: impl Into<Cow<'static, str>>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", message).retry_after(after)
     }
 
-    /// 429, to be tried again after so many seconds.
+    /// 429, with a retry delay in seconds.
     #[must_use]
     pub fn too_many(after: u32, message: impl Into<Cow<'static, str>>) -> Self {
         Self::new(StatusCode::TOO_MANY_REQUESTS, "TOOMANYREQUESTS", message).retry_after(after)
@@ -158,7 +158,7 @@ impl Error {
         }
     }
 
-    /// Adds what programs may read.
+    /// Adds machine-readable details.
     #[must_use]
     pub fn detail(mut self, detail: Value) -> Self {
         if let Some(first) = self.0.entries.first_mut() {
@@ -167,20 +167,20 @@ impl Error {
         self
     }
 
-    /// The same, of what a site that administers the mesh could do.
+    /// Marks the request as one that an authority could perform.
     #[must_use]
     pub fn for_authority(mut self) -> Self {
         self.0.for_authority = true;
         self
     }
 
-    /// Whether a site that administers the mesh could do it.
+    /// Whether an authority could perform the request.
     #[must_use]
     pub const fn is_for_authority(&self) -> bool {
         self.0.for_authority
     }
 
-    /// Adds what only the log is told.
+    /// Adds a cause, which is only logged.
     #[must_use]
     pub fn cause(mut self, cause: impl std::fmt::Display) -> Self {
         self.0.cause = Some(cause.to_string());
@@ -199,13 +199,13 @@ impl Error {
         &self.0.entries
     }
 
-    /// What would help, for a 401.
+    /// The challenge of a 401.
     #[must_use]
     pub const fn challenge(&self) -> Option<&Challenge> {
         self.0.challenge.as_ref()
     }
 
-    /// What the log is told.
+    /// The cause to log.
     #[must_use]
     pub fn logged_cause(&self) -> Option<&str> {
         self.0.cause.as_deref()
@@ -217,7 +217,7 @@ impl Error {
         &self.0.headers
     }
 
-    /// The JSON body; a request id tells the person whom to ask about a failure of ours.
+    /// The JSON body. For a server error it includes the request id, for looking up the cause.
     #[must_use]
     pub fn body(&self, request: &str) -> Vec<u8> {
         let ours = self.0.status.is_server_error();

@@ -1,5 +1,6 @@
-//! A body that follows a download: each reader at its own pace, from the file the bytes are written to. Owns its place in
-//! it. When the download fails, the connection breaks: a client must never take a short body for a whole one.
+//! A body that follows a download in progress: each reader reads the file being written at its own pace, and owns its
+//! position. When the download fails, the connection breaks: a client must never mistake a truncated body for a whole
+//! one.
 
 use std::future::Future;
 use std::io;
@@ -15,24 +16,24 @@ use crate::workers::TaskScope;
 
 type Step = Pin<Box<dyn Future<Output = Result<(DownloadReader, Bytes), BodyError>> + Send>>;
 
-/// What of a blob is wanted, and how far it was given.
+/// A requested range of a blob, and the progress in sending it.
 #[derive(Clone, Copy, Debug)]
 struct Part {
     at: u64,
-    /// The first byte behind it.
+    /// The exclusive end of the range.
     end: u64,
     /// Whether the blob ends with it.
     is_last: bool,
     is_begun: bool,
 }
 
-/// See the module.
+/// A response body that follows a download.
 pub(super) struct Following {
-    /// Between two steps.
+    /// The reader, held here between two steps.
     follower: Option<DownloadReader>,
     step: Option<Step>,
     part: Part,
-    /// What follows `part`.
+    /// The chunks after `part`.
     pieces: std::vec::IntoIter<Piece>,
     left: u64,
     size: u64,
@@ -106,12 +107,13 @@ async fn next(
     if !is_begun && let Some(bytes) = follower.read_ahead(at..end).await {
         return Ok((follower, bytes));
     }
-    // A part with the end in it is never whole before the digest is verified. Any other is given when it is.
+    // A range with the blob's end is never complete before the digest is verified. Any other range is sent only after
+    // that.
     let to = follower.beyond(if is_last { at } else { follower.size() - 1 }).await?.min(end);
     let Some(file) = follower.file().cloned() else { return Err(io::Error::from(io::ErrorKind::NotFound).into()) };
     let len = usize::try_from(to - at).unwrap_or(BLOCK).min(BLOCK);
     let mut block = blocks.take(len);
-    // What was just written is in memory, as a rule.
+    // Freshly written bytes are usually in the page cache.
     match file.read_cached_at(block.space(), at) {
         Ok(read) if read > 0 => {
             block.cut(read);

@@ -14,14 +14,15 @@ const EACH_SITE: WorkLimits = WorkLimits { places: 16, places_each: 4, waiting: 
 /// For all destinations that are reached over an authority: fewer than a link has streams.
 const OVER_AUTHORITY: WorkLimits = WorkLimits { places: 48, places_each: 16, waiting: 512, waiting_each: 128 };
 
-/// For the requests that one site has forwarded to this one. A client that hangs up frees its place at the sender, while
-/// the work goes on here. None may wait, because it would keep one of the link's exchanges.
+/// For the requests that one site has forwarded to this one. A client that disconnects frees its slot at the sender,
+/// while the work continues here. None may wait, because it would hold one of the link's exchanges.
 const FROM_SITE: WorkLimits = WorkLimits { waiting: 0, waiting_each: 0, ..OVER_AUTHORITY };
 
-/// For questions to all sites about an image: half of the exchanges that a peer serves on a link, so that blobs keep the rest.
+/// For queries to all sites about an image: half of the exchanges that a peer serves on a link, so that blobs keep the
+/// rest.
 const ALL_SITES: WorkLimits = WorkLimits { places: 8, places_each: 4, waiting: 512, waiting_each: 128 };
 
-/// Has at most one entry for each site that was let in, and one for "any authority".
+/// Has at most one entry for each admitted site, and one for "any authority".
 #[derive(Debug)]
 pub(super) struct ForwardLimits {
     by_site: Mutex<HashMap<Option<NodeKey>, WorkSlots>>,
@@ -40,7 +41,7 @@ impl ForwardLimits {
         }
     }
 
-    /// The places for requests that `sender` forwards to this site.
+    /// The slots for requests that `sender` forwards to this site.
     pub(super) fn incoming(&self, sender: NodeKey) -> WorkSlots {
         let mut by_sender = self.by_sender.lock().unwrap_or_else(PoisonError::into_inner);
         by_sender.entry(sender).or_insert_with(|| WorkSlots::new(FROM_SITE)).clone()

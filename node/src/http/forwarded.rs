@@ -1,5 +1,5 @@
-//! Requests that another site hands on: they take the same way as any other, and nothing but the administration
-//! interface and deletes of manifests are open to them.
+//! Requests that another site forwards. They are handled like any other, but reach only the administration API and
+//! deletes of manifests.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const X_REQUEST_ID: &str = "x-request-id";
 /// Names the site a request is for.
 pub(super) const PORTOLAN_SITE: &str = "portolan-site";
 
-/// What else of a request's headers another site is told.
+/// The other request headers that are forwarded.
 pub(super) const TOLD: [&str; 8] = [
     "last-event-id",
     "content-type",
@@ -37,21 +37,22 @@ pub(super) const TOLD: [&str; 8] = [
     "portolan-replicated-from",
 ];
 
-/// What of an answer's headers another site repeats.
+/// The response headers that are passed back to the client.
 const REPEATED: [&str; 8] =
     ["content-type", "content-disposition", "warning", "location", "link", "x-total-count", "retry-after", "allow"];
 
-/// The site a request came over.
+/// The site that forwarded a request.
 #[derive(Clone, Debug)]
 pub struct Through {
-    /// Which.
+    /// The forwarding site.
     pub caller: Caller,
-    /// Whom it names, when its word counts. Else credentials are in the request, to be checked here.
+    /// The caller that it vouches for, if it is trusted to. Otherwise the request has credentials, which are checked
+    /// here.
     pub credentials: Option<ClientCredentials>,
 }
 
 impl Through {
-    /// Who such requests count for: a site has its share of log-ins as an address has.
+    /// The party that such requests are accounted to: a site has a log-in limit, as an address has.
     #[must_use]
     pub fn party(&self) -> IpAddr {
         let [a, b, c, d, e, f, g, ..] = self.caller.node.0;
@@ -146,7 +147,7 @@ fn leads_away(name: &str, value: &str) -> bool {
     }
 }
 
-/// What another site answered, as an answer of this one.
+/// Converts another site's response into this site's.
 pub(super) fn repeated(answered: ForwardedResponse) -> super::Response {
     let mut response = super::Response::new(super::body::Body::full(answered.body));
     // The API never redirects. A client would follow with its credentials and body to a place that the other site chose.
@@ -154,7 +155,7 @@ pub(super) fn repeated(answered: ForwardedResponse) -> super::Response {
     let status = status.filter(|status| !status.is_redirection() && !status.is_informational());
     *response.status_mut() = status.unwrap_or(StatusCode::BAD_GATEWAY);
     for (name, value) in answered.headers.into_iter().filter(|(name, value)| !leads_away(name, value)) {
-        // Another site says what it says, not what this one does with connections and cookies.
+        // Another site must not control this one's connections and cookies.
         let known = REPEATED.contains(&name.as_str()).then(|| HeaderName::try_from(name).ok()).flatten();
         if let (Some(name), Ok(value)) = (known, HeaderValue::try_from(value)) {
             response.headers_mut().insert(name, value);

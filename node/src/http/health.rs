@@ -1,5 +1,6 @@
-//! `/livez`, `/readyz`, `/metrics`: for those who watch, without log-in. The numbers of each upstream name it: they are for the
-//! operator's own listener, and for who may see the list of registries. Those of each site are for that listener and for administrators.
+//! `/livez`, `/readyz` and `/metrics`, for monitoring, without log-in. The metrics of each upstream name it, so they
+//! are only for the operator's own listener and for callers who may list registries. Those of each site are for that
+//! listener and for administrators.
 //!
 //! A node whose store became read-only stays ready: it still serves pulls, which is what an edge is for, and says
 //! `read-only` in the body and in the metrics. It is not ready before it has recovered, before the first reconciliation
@@ -16,16 +17,16 @@ use super::{Response, Surface};
 use crate::auth::ClientCredentials;
 use crate::policy::{Permission, Resource, Verb};
 
-/// How the labels of a number begin that is one upstream's.
+/// The label prefix of an upstream's series.
 const OF_UPSTREAM: &str = "{upstream=";
 
-/// The same for a site's.
+/// The label prefix of a site's series.
 const OF_SITE: &str = "{site=";
 
 /// The mark of a series that names a site or an upstream with its traffic.
 const OF_PEER: &str = "{peer=";
 
-/// The labels that a caller may not see. Whoever shows nothing, or nothing good, gets the other numbers all the same.
+/// The labels that a caller may not see. A caller with missing or invalid credentials still gets the other metrics.
 async fn hidden_labels(call: &mut Call) -> Vec<&'static str> {
     const LIST: Permission = Permission::new(Resource::Registry, Verb::List);
     if call.origin.surface == Surface::Telemetry {

@@ -1,4 +1,4 @@
-//! Who may connect: a bound on all connections of a listener, and one on those of an address, before anything is read.
+//! Connection limits of a listener, in total and per address, applied before anything is read.
 //!
 //! A full listener closes a connection of the address that has the most. State: the open connections of each address.
 
@@ -41,13 +41,14 @@ struct Table {
 #[derive(Debug)]
 struct Connection {
     traffic: Arc<Traffic>,
-    /// Its bytes when it was last seen busy, and that time. Only a full listener looks, so requests pay nothing for it.
+    /// Its byte count when it was last seen busy, and that time. Only a full listener checks, so requests pay nothing
+    /// for it.
     seen: (u64, Duration),
     /// Dropping this ends the connection.
     _keep: oneshot::Sender<()>,
 }
 
-/// The place of one connection, given back when dropped.
+/// The slot of one connection, released when dropped.
 #[derive(Debug)]
 pub(super) struct Place {
     intake: Intake,
@@ -57,12 +58,12 @@ pub(super) struct Place {
     pub(super) is_extra: bool,
 }
 
-/// Why a connection gets no place.
+/// The reason why a connection gets no slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NoPlace {
-    /// Its address has its share: close it.
+    /// Its address has reached its share: close it.
     Refused,
-    /// All places are in fair use: try again after [`Intake::changed`].
+    /// All slots are in fair use: retry after [`Intake::changed`].
     Wait,
 }
 
@@ -77,7 +78,7 @@ impl Connection {
 }
 
 impl Table {
-    /// The connection that makes room for an address with `own` connections: the oldest idle one of an address with no
+    /// Chooses the connection to evict for an address with `own` connections: the oldest idle one of an address with no
     /// fewer, else the newest of an address with unusually many. Addresses with more go first.
     fn victim(&mut self, own: usize, now: Duration) -> Option<(Address, u64)> {
         let candidates = self.open.iter_mut().filter(|(_, open)| open.len() >= own).filter_map(|(address, open)| {
@@ -107,7 +108,7 @@ impl Intake {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A place for a connection from `address`, at the monotonic time `now`.
+    /// Takes a slot for a connection from `address`, at the monotonic time `now`.
     pub(super) fn place(&self, address: Address, traffic: &Arc<Traffic>, now: Duration) -> Result<Place, NoPlace> {
         let (address, mut table) = (address.map(client_network), self.table());
         let own = table.open.get(&address).filter(|_| address.is_some()).map_or(0, BTreeMap::len);
@@ -135,7 +136,7 @@ impl Intake {
 }
 
 impl Place {
-    /// Returns when the place has gone to another connection. This one must then close at once.
+    /// Returns when the slot has gone to another connection. This one must then close at once.
     pub(super) async fn evicted(&mut self) {
         let _ = (&mut self.kept).await;
     }

@@ -1,9 +1,9 @@
-//! The HTTP server: turns requests into calls to the rooms below, and their results into responses.
+//! The HTTP server: turns requests into calls to the modules below, and their results into responses.
 //!
-//! [`Server`] owns the listeners and the connections. [`respond()`] takes one request through the same steps whatever it
-//! asks for: an id, who is asking, which route, the handler, the numbers and the log line. A handler reaches the
-//! registry only with a permit, so a route without authorisation does not compile. Nothing here decides what is
-//! allowed or what is true; that is [`crate::policy`] and [`crate::registry`].
+//! [`Server`] owns the listeners and the connections. [`respond()`] takes every request through the same steps: an id,
+//! authentication, routing, the handler, metrics and the log line. A handler reaches the registry only with a permit,
+//! so a route without authorisation does not compile. Access decisions are in [`crate::policy`], and registry logic in
+//! [`crate::registry`].
 
 mod acme;
 mod api;
@@ -67,17 +67,17 @@ pub use server::{BindError, BoundAddresses, PeerAcceptor, Server};
 /// Pushes of large manifests at the same time. The memory budget bounds the bytes of those that wait.
 const LARGE_PUSHES: WorkLimits = WorkLimits { places: 8, places_each: 1, waiting: 1024, waiting_each: 256 };
 
-/// An answer on its way out.
+/// An HTTP response.
 pub type Response = http::Response<body::Body>;
 
-/// What an operator set about the edge.
+/// The operator's settings for the HTTP server.
 #[derive(Clone, Debug)]
 pub struct HttpSettings {
-    /// `scheme://host[:port]` of the URL clients use, without a slash at the end; unset: what they put into `Host`.
+    /// `scheme://host[:port]` of the URL clients use, without a trailing slash; unset: their `Host` header.
     pub public_url: Option<String>,
-    /// Whose word of a client's address counts.
+    /// The proxies that are trusted to report a client's address.
     pub proxies: client::Proxies,
-    /// Time without a byte on a body after which it is given up.
+    /// The idle timeout of a body.
     pub idle: Duration,
     /// Most items a page of a listing has.
     pub page: usize,
@@ -91,7 +91,7 @@ impl HttpSettings {
     pub fn new(config: &Config) -> Self {
         let Config { http, limits, .. } = config;
         let public_url = http.public_url.as_ref().map(|url| url.trim_end_matches('/').to_owned());
-        // What is no network was refused when the configuration was read.
+        // Invalid networks were rejected when the configuration was read.
         let proxies = client::Proxies::new(http.proxies().unwrap_or_default());
         Self {
             public_url,
@@ -103,7 +103,7 @@ impl HttpSettings {
     }
 }
 
-/// Whether the node takes requests, as `/readyz` tells it. Starts as "not yet".
+/// Whether the node accepts requests, as `/readyz` reports it. Starts as "not yet".
 #[derive(Debug, Default)]
 pub struct Readiness(AtomicU8);
 
@@ -113,12 +113,12 @@ impl Readiness {
         self.0.fetch_max(1, Ordering::Relaxed);
     }
 
-    /// A stop was asked for. There is no way back.
+    /// Marks the node as stopping. This is irreversible.
     pub fn draining(&self) {
         self.0.store(2, Ordering::Relaxed);
     }
 
-    /// Why requests should go elsewhere; `None` when they should not.
+    /// The reason why the node is not ready; `None` if it is.
     #[must_use]
     pub fn not_ready(&self) -> Option<&'static str> {
         match self.0.load(Ordering::Relaxed) {
@@ -129,30 +129,30 @@ impl Readiness {
     }
 }
 
-/// What the edge is made of; `app` fills it in.
+/// The dependencies of the HTTP server; `app` provides them.
 #[derive(Debug)]
 pub struct HttpParts {
-    /// The rules.
+    /// The registry.
     pub registry: Registry,
-    /// Who may.
+    /// The authorizer.
     pub gate: Gate,
-    /// Who is asking.
+    /// The authenticator.
     pub authenticator: Arc<Authenticator>,
     /// Whether the store takes writes.
     pub health: Health,
-    /// Where blocking reads run.
+    /// The scope of blocking reads.
     pub scope: TaskScope,
-    /// Numbers.
+    /// The metrics.
     pub metrics: Arc<Metrics>,
     /// Time.
     pub clock: Arc<dyn Clock>,
     /// Randomness.
     pub entropy: Arc<dyn Entropy>,
-    /// What the operator set.
+    /// The operator's settings.
     pub settings: HttpSettings,
 }
 
-/// Everything a handler can reach. One a node, shared by all connections.
+/// Everything a handler can reach. There is one per node, shared by all connections.
 #[derive(Debug)]
 pub struct AppState {
     parts: HttpParts,
@@ -171,14 +171,14 @@ pub struct AppState {
     waiting_surveys: WorkSlots,
     /// Requests that wait for another site.
     forwards: forward_limits::ForwardLimits,
-    /// The first proxy that was seen not to say whether clients come by HTTPS.
+    /// The first proxy seen that does not report whether clients use HTTPS.
     silent_proxy: OnceLock<IpAddr>,
     /// The source of the main listener's certificate, once it serves with TLS.
     certificate: OnceLock<Arc<dyn https::CertificateSource>>,
 }
 
 impl AppState {
-    /// The state of an edge made of `parts`; not ready until [`Readiness::ready`] was called.
+    /// Creates the server's state from `parts`; not ready until [`Readiness::ready`] was called.
     #[must_use]
     pub fn new(parts: HttpParts) -> Arc<Self> {
         let ids = RequestIds::new(&*parts.entropy);
@@ -208,7 +208,7 @@ impl AppState {
         self.parts.authenticator.scanner_passes()
     }
 
-    /// Notes a proxy that does not say whether clients come by HTTPS, where nothing else tells; the first is logged.
+    /// Records a proxy that does not report whether clients use HTTPS, unless a public URL is set. The first is logged.
     fn note_silent_proxy(&self, proxy: IpAddr) {
         if self.parts.settings.public_url.is_none() && self.silent_proxy.set(proxy).is_ok() {
             tracing::warn!(
@@ -218,7 +218,7 @@ impl AppState {
         }
     }
 
-    /// That proxy.
+    /// The first proxy seen that does not report the client's scheme.
     #[must_use]
     pub fn silent_proxy(&self) -> Option<IpAddr> {
         self.silent_proxy.get().copied()
@@ -235,13 +235,13 @@ impl AppState {
         &self.readiness
     }
 
-    /// What turns credentials into principals.
+    /// The authenticator.
     #[must_use]
     pub fn authenticator(&self) -> Arc<Authenticator> {
         Arc::clone(&self.parts.authenticator)
     }
 
-    /// The numbers.
+    /// The metrics.
     #[must_use]
     pub const fn metrics(&self) -> &Arc<Metrics> {
         &self.parts.metrics
@@ -254,36 +254,36 @@ impl AppState {
     }
 }
 
-/// What a listener serves.
+/// The routes that a listener serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Surface {
     /// Everything.
     Main,
-    /// Everything; who connects is the machine's own operator.
+    /// Everything; the client is the machine's own operator.
     Socket,
     /// `/livez`, `/readyz` and `/metrics`.
     Telemetry,
     /// Answers to HTTP-01 challenges.
     Acme,
-    /// What anyone may pull of the registry that runtimes call so.
+    /// Anonymous pulls from the registry that runtimes know by this name.
     Mirror(Arc<str>),
 }
 
-/// Where a request came in.
+/// The listener and connection of a request.
 #[derive(Clone, Debug)]
 pub struct Origin {
-    /// What is served there.
+    /// The routes served there.
     pub surface: Surface,
     /// Whether the connection is TLS.
     pub tls: bool,
     /// The listener's address, when it has one.
     pub local: Option<SocketAddr>,
-    /// Who connected: the client, or a proxy in front of it.
+    /// The peer: the client, or a proxy in front of it.
     pub peer: Option<client::Peer>,
     /// Whether `/livez`, `/readyz` and `/metrics` are elsewhere.
     pub telemetry_elsewhere: bool,
     /// The connection.
     pub traffic: Arc<traffic::Traffic>,
-    /// The site that hands the request on, when it came over one.
+    /// The site that forwarded the request, if any.
     pub through: Option<forwarded::Through>,
 }

@@ -22,9 +22,9 @@ use super::{Response, read_only, session, surveys};
 use crate::auth::{ClientSecret, Principal};
 use crate::registry::oidc::{BrowserLogin, CALLBACK_PATH, OidcError, ProviderAnswer, ProviderLogin};
 
-/// Where a browser arrives unless it names another page.
+/// The default page to return to.
 const HOME: &str = "/ui/";
-/// The seconds in which a person has to finish at the provider.
+/// The seconds in which a user has to finish at the provider.
 const LOGIN_SECONDS: u32 = 900;
 /// The most bytes of the page to return to, and of a request of the command line.
 const MAX_TARGET: usize = 1024;
@@ -115,7 +115,7 @@ fn page(mut response: Response, title: &str, message: &str, (label, link): (&str
     unstored(response)
 }
 
-/// A person sits in front of this answer, so it is a page rather than JSON.
+/// Renders a failure as a page rather than JSON, because a user reads it in a browser.
 fn failure_page(error: OidcError) -> Response {
     let message = error.to_string();
     tracing::info!(why = message, "a log-in at a provider failed");

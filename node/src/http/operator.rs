@@ -1,5 +1,5 @@
-//! The operator's way in: a socket in the data directory. Whoever can connect to it is an administrator, so who can is
-//! settled before anyone could: it gets its name in the data directory only after its mode.
+//! The operator's socket in the data directory. Anyone who can connect to it is an administrator, so it gets its name
+//! there only after its mode is set.
 
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -11,13 +11,10 @@ use tokio::net::UnixListener;
 /// Mode of a directory only its owner can enter.
 const PRIVATE: u32 = 0o700;
 
-/// Binds the socket `path`. Whoever holds the directory's lock may replace one that a killed process left behind.
+/// Binds the socket `path`. The holder of the directory's lock may replace one that a killed process left behind.
 ///
-/// A socket is made with the mode the process's umask leaves, and the umask is shared by all threads; so it is made in
-/// a directory that nobody else can enter, gets its mode there, and moves.
-///
-/// # Errors
-/// What the operating system says.
+/// A socket's mode comes from the umask, which all threads share. So it is created in a private directory, gets its
+/// mode there, and is then moved.
 pub fn bind(path: &Path) -> io::Result<UnixListener> {
     let run = path.parent().map_or_else(|| PathBuf::from("run"), |dir| dir.join("run"));
     match std::fs::DirBuilder::new().mode(PRIVATE).create(&run) {

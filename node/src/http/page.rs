@@ -9,20 +9,20 @@ use super::query::{self, Query};
 /// Longest `last`: a repository name or a digest.
 const MAX_LAST: usize = 512;
 
-/// What a client asked for.
+/// The paging parameters of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Asked {
-    /// Most items, when it said so. Zero is a page without items.
+    /// The page size, if given. Zero is a page without items.
     pub n: Option<usize>,
     /// The last item of the page before.
     pub last: Option<String>,
 }
 
 impl Asked {
-    /// Reads `n` and `last`; `most` is the largest page there is.
+    /// Parses `n` and `last`; `most` is the maximum page size.
     ///
     /// # Errors
-    /// 400 for an `n` that is no number, and for an absurd `last`.
+    /// 400 for an `n` that is not a number, and for an overlong `last`.
     pub fn read(query: &Query<'_>, most: usize) -> Result<Self, Error> {
         let n = match query.one("n")? {
             None => None,
@@ -35,14 +35,14 @@ impl Asked {
         Ok(Self { n, last: last.map(str::to_owned) })
     }
 
-    /// Whether the page asked for holds nothing whatever there is.
+    /// Whether the requested page size is zero.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.n == Some(0)
     }
 }
 
-/// Digits only; what no machine number holds is still a large page.
+/// Parses digits only; a value that overflows is still a large page.
 fn number(text: &str) -> Option<usize> {
     let digits = !text.is_empty() && text.len() <= 64 && text.bytes().all(|b| b.is_ascii_digit());
     digits.then(|| text.parse().unwrap_or(usize::MAX))
@@ -52,7 +52,7 @@ fn bad_n() -> Error {
     Error::bad("UNSUPPORTED", "the parameter n must be a number")
 }
 
-/// Adds the `Link` to the page after `last`. `more` parameters stand in it as they were asked for.
+/// Adds the `Link` to the page after `last`. The `more` parameters are repeated in it as requested.
 pub fn link(headers: &mut HeaderMap, path: &str, n: Option<usize>, last: &str, more: &[(&str, &str)]) {
     let mut url = format!("<{path}?");
     if let Some(n) = n {

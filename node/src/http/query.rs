@@ -1,23 +1,22 @@
 //! The query of a URL: pairs of text, decoded once, bounded.
 //!
-//! A parameter that may stand once and stands twice is refused rather than guessed at: two readers of one URL must not
-//! disagree about it.
+//! A single-valued parameter that occurs twice is rejected, so that two readers of one URL can't disagree about it.
 
 use std::borrow::Cow;
 
 /// Most pairs read.
 const MAX_PAIRS: usize = 256;
 
-/// Why a query can't be read.
+/// A failure to parse a query.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QueryError {
-    /// More pairs than are worth reading.
+    /// Too many pairs.
     #[error("the query has more than {MAX_PAIRS} parameters")]
     TooMany,
     /// A `%` without two hexadecimal digits, or bytes that are not UTF-8.
     #[error("the query is not percent-encoded UTF-8")]
     Encoding,
-    /// A parameter that may stand once stands twice.
+    /// A single-valued parameter occurs twice.
     #[error("the parameter {0} appears more than once")]
     Twice(&'static str),
 }
@@ -40,7 +39,7 @@ impl<'a> Query<'a> {
         Ok(Self(pairs))
     }
 
-    /// The value of a parameter that may stand once.
+    /// The value of a single-valued parameter.
     ///
     /// # Errors
     /// [`QueryError::Twice`].
@@ -61,7 +60,7 @@ impl<'a> Query<'a> {
     }
 }
 
-/// Takes one percent-encoding off; `+` is a space.
+/// Percent-decodes once; `+` is a space.
 ///
 /// # Errors
 /// [`QueryError::Encoding`].
@@ -93,7 +92,7 @@ const fn nibble(c: u8) -> Option<u8> {
     }
 }
 
-/// Appends `value` so that it is one value of a query, whatever it holds.
+/// Appends `value`, percent-encoded as one query value.
 pub fn encode(out: &mut String, value: &str) {
     const HEX: &[u8; 16] = b"0123456789ABCDEF";
     for byte in value.bytes() {

@@ -1,14 +1,14 @@
 //! Read-only mode: the one place that decides which requests are refused while the mesh is set read-only.
 //!
-//! Every request that is no read is refused, unless its operation is listed here. Records from other sites are still
-//! taken: a site that has not heard of the mode yet may have answered 201.
+//! Every request other than a read is refused, unless its operation is listed here. Records from other sites are still
+//! accepted: a site that has not received the setting yet may have answered 201.
 
 use http::{Method, StatusCode};
 
 use super::call::Call;
 use super::error::Error;
 
-/// Seconds until it is worth trying again at a site that is about to leave.
+/// The retry delay in seconds at a site that is about to leave.
 const LEAVING: u32 = 10;
 
 /// The operations that work in read-only mode. None of them changes an image, a tag, a project or an account.
@@ -26,7 +26,7 @@ pub(super) const ALLOWED: &[&str] = &[
     "testIdentity",
     "testWorkloadToken",
     "verifyAudit",
-    // The upkeep of this site's disk. Garbage collection deletes no untagged manifests in this mode.
+    // Maintenance of this site's disk. Garbage collection deletes no untagged manifests in this mode.
     "collectGarbage",
     "confirmBundle",
     "releaseDeleted",

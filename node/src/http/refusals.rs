@@ -1,7 +1,7 @@
-//! Which refusals the audit log tells of: those of requests that would have changed something.
+//! Auditing of refused requests that would have changed something.
 //!
-//! A client that shows nothing and is asked to log in is not refused yet: that is how registry clients begin, and
-//! anyone could fill the log so. A wrong password is told as a failed log-in where it is found.
+//! A challenge to a client without credentials is not audited: that is how registry clients begin, and anyone could
+//! fill the log that way. A wrong password is audited as a failed log-in where it is detected.
 
 use http::{Method, StatusCode};
 use serde_json::json;
@@ -14,7 +14,7 @@ use crate::registry::governed::GOVERNED_KINDS;
 use storage::audit::AuditResource;
 use storage::meta::{GovernedKind, Operation};
 
-/// What a request would do to something; `None`: it changes nothing.
+/// The operation that a request would perform; `None`: it changes nothing.
 fn operation(call: &Call) -> Option<Operation> {
     match *call.method() {
         Method::POST => Some(Operation::Create),
@@ -24,8 +24,8 @@ fn operation(call: &Call) -> Option<Operation> {
     }
 }
 
-/// Notes a change that another site was asked for, and what it answered. What was done is in that site's log, under the
-/// same request.
+/// Audits a change that was forwarded to another site, with the response status. The change itself is in that site's
+/// log, under the same request id.
 pub(super) fn note_elsewhere(call: &Call, site: &str, status: u16) {
     if let Some(operation) = operation(call) {
         let how = json!({ "asked_of": site, "status": status });
@@ -39,7 +39,7 @@ pub(super) fn note_elsewhere(call: &Call, site: &str, status: u16) {
     }
 }
 
-/// Notes a change that was asked for over another site.
+/// Audits a change that another site forwarded here.
 pub(super) fn note_over(call: &Call, site: &str, status: u16) {
     if let Some(operation) = operation(call) {
         let how = json!({ "asked_over": site });
@@ -53,7 +53,7 @@ pub(super) fn note_over(call: &Call, site: &str, status: u16) {
     }
 }
 
-/// Notes the refusal of a change, for who should look.
+/// Audits the refusal of a change.
 pub(super) fn note(call: &Call, label: &str, error: &Error) {
     let Some(operation) = operation(call) else { return };
     let was_refused = match error.status() {
@@ -79,7 +79,7 @@ pub(super) fn note(call: &Call, label: &str, error: &Error) {
     call.registry().note_refusal(refusal, &call.principal.actor(), &call.id);
 }
 
-/// What kind of thing a request of the administration interface is about, by the tag of its route.
+/// The resource type of an administration API request, by the tag of its route.
 fn kind_of(call: &Call) -> AuditResource {
     match call.route_tag {
         "project" | "projectMetadata" => AuditResource::Project,

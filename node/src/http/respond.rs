@@ -1,4 +1,4 @@
-//! One request from its head to the head of its answer: id, route, who, handler, numbers, log.
+//! The handling of one request up to the response head: id, routing, authentication, handler, metrics, log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const MAX_LOGGED_PATH: usize = 512;
 const NOSNIFF: HeaderName = HeaderName::from_static("x-content-type-options");
 
-/// Answers a request. Never fails: what goes wrong is an answer too.
+/// Answers a request. Never fails: errors become responses.
 pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<Source>) -> Response {
     let begun = app.parts.clock.monotonic();
     let (head, source) = request.into_parts();
@@ -49,7 +49,7 @@ pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<S
     // A cookie does not stop a caching proxy from giving an answer to the next caller, and nginx ignores `Authorization` too.
     response.headers_mut().entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     if unread && !many_streams {
-        // Said, so that the client sends nothing more on a connection that is about to close.
+        // Announced, so that the client sends nothing more on a connection that is about to close.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     if let Ok(id) = HeaderValue::try_from(&*call.id) {
@@ -80,7 +80,7 @@ fn within_budget(call: &Call, response: Response) -> Result<Response, Error> {
     Ok(response.map(|body| body.counted(share)))
 }
 
-/// The head of an answer alone, with the length its body would have: over HTTP/2 nobody else leaves the body out.
+/// Strips the body of a response and keeps its length. Over HTTP/2 no other layer removes the body.
 fn without_body(mut response: Response) -> Response {
     let length = response.body().len();
     if length > 0 {
@@ -93,7 +93,7 @@ fn without_body(mut response: Response) -> Response {
 async fn route(call: &mut Call, body: &mut Receiving) -> (&'static str, Result<Response, Error>) {
     let path = call.path();
     if matches!(path, "/livez" | "/readyz" | "/metrics") && call.origin.surface != Surface::Acme {
-        // Probes are answered everywhere; numbers only where the operator wants them.
+        // Probes are answered everywhere; metrics only where the operator wants them.
         let elsewhere = path == "/metrics" && call.origin.telemetry_elsewhere;
         let here = call.origin.surface == Surface::Telemetry || !elsewhere;
         return ("telemetry", if here { Box::pin(health::answer(call)).await } else { Err(Error::no_route()) });
@@ -144,13 +144,13 @@ fn render(call: &Call, error: &Error) -> Response {
     response
 }
 
-/// One line a request: what changed something or failed at `info`, the many reads at `debug`.
+/// Logs one line per request: changes and failures at `info`, the many reads at `debug`.
 fn log(call: &Call, response: &Response, took: Duration) {
     let (method, path, status) = (call.method().as_str(), call.path(), response.status().as_u16());
     let (request, who, ms) = (&*call.id, &**call.principal.name(), took.as_secs_f64() * 1000.0);
     let client = call.client.address.map(tracing::field::display);
     let path = &path[..path.floor_char_boundary(MAX_LOGGED_PATH)];
-    // Strangers must not decide how much is logged. The audit log counts their attempts.
+    // Anonymous clients must not control the log volume. The audit log counts their attempts.
     let is_stranger = call.principal.is_anonymous() && response.status().is_client_error();
     let reads = matches!(*call.method(), Method::GET | Method::HEAD);
     if response.status().is_server_error() {

@@ -1,8 +1,7 @@
-//! Listeners and connections.
-//! [`Server::bind`] takes the addresses, [`Server::serve`] answers on them until the scope stops: then nothing new is
-//! accepted, running requests get the time of `http.drain`, and what is left is cut. Everything a stranger can make
-//! this file hold is bounded, in number and in time: connections, those of one address, handshakes, heads, streams,
-//! idle connections, and answers nobody reads.
+//! Listeners and connections. [`Server::bind`] binds the addresses, and [`Server::serve`] serves them until the scope
+//! stops: then nothing new is accepted, running requests get the time of `http.drain`, and the rest are closed. Every
+//! resource that an unauthenticated client can hold is bounded in number and in time: connections in total and per
+//! address, handshakes, heads, streams, idle connections, and unread responses.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -39,36 +38,38 @@ use crate::workers::TaskScope;
 const HTTP1_BUFFER: usize = 128 * 1024;
 /// Largest list of headers over HTTP/2.
 const HTTP2_HEADERS: u32 = 32 * 1024;
-/// Streams of one HTTP/2 connection at the same time, and of an extra one of its address. Each can hold an unread answer.
+/// Most concurrent streams of an HTTP/2 connection, and of an extra connection of its address. Each can hold an unread
+/// response.
 const HTTP2_STREAMS: (u32, u32) = (100, 8);
 /// Streams a client may reset before they were accepted, and those we reset for its faults (rapid reset).
 const HTTP2_RESETS: usize = 20;
-/// What a client may send ahead of being read, on a stream and on a connection.
+/// The flow-control windows of a stream and of a connection.
 const HTTP2_WINDOWS: (u32, u32) = (1 << 20, 2 << 20);
-/// What waits to be sent on one stream.
+/// The send buffer size of one stream.
 const HTTP2_SEND: usize = 256 * 1024;
-/// How often a silent HTTP/2 client is asked whether it is there, and how long it may take to say so.
+/// The interval and the timeout of HTTP/2 keep-alive pings.
 const HTTP2_PING: Duration = Duration::from_secs(20);
-/// Connections kept apart for telemetry, and for the operator's socket, so that a full node can still be looked at.
+/// Connections reserved for telemetry, and for the operator's socket, so that a full node can still be inspected.
 const RESERVED: usize = 64;
 /// Connections to the listener for HTTP-01 challenges: in all, and from one address.
 const CHALLENGERS: (usize, usize) = (512, 128);
 
-/// Takes over connections that other sites make to the main listener: whoever asks for `portolan/…` by ALPN is a peer.
+/// Takes over connections that other sites make to the main listener: a client that requests `portolan/…` by ALPN is a
+/// peer.
 pub type PeerAcceptor = Arc<dyn Fn(StartHandshake<TcpStream>) + Send + Sync>;
 
-/// What the names of all lanes between sites begin with.
+/// The ALPN prefix of all lanes between sites.
 const PEERS_ALPN: &[u8] = b"portolan/";
 
-/// Why a listener can't be had.
+/// A failure to bind a listener.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// The address is taken, or no address.
+    /// The address is in use, or invalid.
     #[error("can't listen on {address}: {source}")]
     Address {
         /// As configured.
         address: String,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// Passwords would cross the network in the clear.
@@ -85,7 +86,7 @@ pub enum BindError {
     Tls(#[from] TlsError),
 }
 
-/// The addresses taken.
+/// The bound addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BoundAddresses {
     /// The main listener.
@@ -104,7 +105,8 @@ pub struct BoundAddresses {
 const BACKLOG: u32 = 1024;
 
 enum Listener {
-    /// Taken, and refusing connections until it is served: whoever waits for the port finds a node that answers.
+    /// Bound, and refusing connections until it is served, so a client that waits for the port finds a node that
+    /// responds.
     Tcp {
         socket: TcpSocket,
         tls: Option<Arc<ServerConfig>>,
@@ -136,8 +138,8 @@ struct Times {
 }
 
 impl Server {
-    /// Takes every address the configuration names, and `socket`, the operator's way in. With `http.names` or `http.acme` set,
-    /// clients are shown `certificates`.
+    /// Binds every address that the configuration names, and the operator's `socket`. With `http.names` or `http.acme`
+    /// set, `certificates` are presented to clients.
     pub async fn bind(
         http: &HttpConfig,
         limits: &LimitsConfig,
@@ -172,7 +174,7 @@ impl Server {
         if let Some(path) = socket { server.with_socket(path) } else { Ok(server) }
     }
 
-    /// Also takes `socket`, the operator's way in.
+    /// Also binds the operator's `socket`.
     pub fn with_socket(mut self, socket: &Path) -> Result<Self, BindError> {
         self.listeners.push((Listener::Unix(operator_socket(socket)?), Intake::new(RESERVED, RESERVED)));
         self.bound.socket = Some(socket.to_owned());
@@ -191,7 +193,7 @@ impl Server {
         Ok(self)
     }
 
-    /// The addresses taken, with the ports the system chose.
+    /// The bound addresses, with the ports the system chose.
     #[must_use]
     pub const fn bound(&self) -> &BoundAddresses {
         &self.bound
@@ -203,16 +205,16 @@ impl Server {
         self.certificate.clone()
     }
 
-    /// Hands connections of other sites over, once there is somebody to take them.
+    /// Sets the acceptor that takes over connections of other sites.
     #[must_use]
     pub fn with_peers(self, peers: PeerAcceptor) -> Self {
         Self { peers: Some(peers), ..self }
     }
 
-    /// Answers on every listener, in tasks of `scope`, until it stops.
+    /// Serves every listener, in tasks of `scope`, until it stops.
     ///
     /// # Errors
-    /// [`BindError`]: another program came to listen where this one was about to.
+    /// [`BindError`]: another program began listening on an address first.
     pub fn serve(self, app: &Arc<AppState>, scope: &TaskScope) -> Result<(), BindError> {
         let telemetry_elsewhere = self.bound.telemetry.is_some();
         if let Some(certificate) = self.certificate {
@@ -245,7 +247,7 @@ impl Server {
     }
 }
 
-/// Takes the first of the addresses that a text means.
+/// Binds the first usable address that a text resolves to.
 async fn take(address: &str) -> Result<(TcpSocket, SocketAddr), BindError> {
     let failed = |source| BindError::Address { address: address.to_owned(), source };
     let mut last = io::ErrorKind::AddrNotAvailable.into();
@@ -260,7 +262,7 @@ async fn take(address: &str) -> Result<(TcpSocket, SocketAddr), BindError> {
 
 fn take_one(address: SocketAddr) -> io::Result<(TcpSocket, SocketAddr)> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    // As a listener does: a port that an ended node had is free at once.
+    // As a listener does: the port of a stopped node is reusable at once.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     let local = socket.local_addr()?;
@@ -297,7 +299,7 @@ impl Door {
                     continue;
                 }
             };
-            // A proxy's connections are those of many clients, whose number is for it to bound.
+            // A proxy's connections belong to many clients, and the proxy must limit them.
             let one = Some(peer.ip()).filter(|peer| !self.app.parts.settings.proxies.have(*peer));
             let origin = self.origin(surface.clone(), tls.is_some(), local, Some(Peer::new(peer)));
             let Some(place) = self.place(one, &origin).await else { continue };
@@ -343,7 +345,8 @@ impl Door {
         None
     }
 
-    /// What failed is one connection, or the process is out of files: either way the listener goes on.
+    /// Pauses after a failed accept. One connection failed, or the process is out of file descriptors; either way the
+    /// listener continues.
     async fn recover(&self, error: &io::Error) {
         tracing::warn!(%error, "a connection could not be accepted");
         self.app.clock().sleep(Duration::from_millis(100)).await;
@@ -413,7 +416,7 @@ impl Door {
         }
     }
 
-    /// Serves one connection to its end. `h2`: what was agreed on, if anything.
+    /// Serves one connection to its end. `h2`: the negotiated protocol, if any.
     async fn http<S>(self, stream: S, h2: Option<bool>, origin: Arc<Origin>, mut place: Place)
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -446,7 +449,7 @@ impl Door {
         drop(place);
     }
 
-    /// Lets a connection that was asked to end do so, for as long as the reason leaves it.
+    /// Waits for a connection to shut down, with a timeout that depends on the reason.
     async fn wind_down<C, E>(&self, connection: C, why: End) -> Result<(), String>
     where
         C: Future<Output = Result<(), E>>,
@@ -472,7 +475,7 @@ impl Door {
     /// Returns when the connection has to end.
     async fn watch(&self, traffic: &Traffic) -> End {
         let mut before: Option<Look> = None;
-        // Quick at first: a client that never asks for anything must not hold a place.
+        // A short first interval: a client that never sends a request must not hold a slot.
         let mut every = self.times.head;
         loop {
             tokio::select! {
@@ -493,7 +496,7 @@ fn is_of_a_peer(begun: &StartHandshake<TcpStream>) -> bool {
     begun.client_hello().alpn().is_some_and(|mut names| names.any(|name| name.starts_with(PEERS_ALPN)))
 }
 
-/// Why a connection has to end.
+/// The reason for closing a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Stopping,
@@ -501,19 +504,19 @@ enum End {
     Stalled,
 }
 
-/// Whether a connection must end, from two looks that lie `idle` apart (`before`: `None` on the first look, which comes
-/// after the time for a head).
+/// Decides whether a connection must end, from two samples taken `idle` apart (`before`: `None` on the first, which
+/// comes after the timeout for a head).
 fn judge(before: Option<Look>, now: Look, idle: Duration) -> Option<End> {
     if now.requests == 0 {
         return Some(End::Idle);
     }
-    // A slow reader moves bytes and is left alone; on a connection with many streams others may move them, so a body
-    // that was not asked for anything for twice as long counts by itself.
+    // A slow reader moves bytes and is left alone. On a connection with many streams others may move them, so a body
+    // that was not polled for twice as long counts by itself.
     let still = before.is_some_and(|before| before.moved == now.moved);
     if (still && now.unread >= idle) || now.unread >= idle * 2 {
         return Some(End::Stalled);
     }
-    // Not by bytes: the pings of HTTP/2 move some for ever, and ask for nothing.
+    // Not by bytes: HTTP/2 pings keep moving some without any request.
     let unused = before.is_some_and(|before| before.requests == now.requests && before.active == 0);
     (unused && now.active == 0).then_some(End::Idle)
 }
@@ -524,7 +527,7 @@ fn builder(times: Times, h2: Option<bool>, is_extra: bool, streams: Streams) -> 
     builder
         .http1()
         .timer(TokioTimer::new())
-        // Of the first head `watch` sees to; before another one this is how long a connection may rest.
+        // `watch` times out the first head; before later ones this is the idle timeout.
         .header_read_timeout(times.idle.max(times.head))
         .title_case_headers(true)
         .max_buf_size(HTTP1_BUFFER)

@@ -1,10 +1,9 @@
-//! Sessions of browsers, as Harbor's portal begins and ends them: `/c/login`, `/c/log_out`. The table is
-//! [`crate::auth`]'s; nothing is kept here.
+//! Browser sessions, as Harbor's portal begins and ends them: `/c/login`, `/c/log_out`. The table is [`crate::auth`]'s;
+//! nothing is stored here.
 //!
-//! A session has a new name at each log-in, whatever cookie came along, and the one of before ends: a name that someone
-//! else planted in the browser never becomes anyone's session.
+//! Each log-in gets a new session id and ends the session of any cookie that was sent, which prevents session fixation.
 //!
-//! At a site that hands changes on to an authority, the cookie also carries the password, sealed.
+//! At a site that forwards changes to an authority, the cookie also carries the password, sealed.
 
 use axum::Router;
 use axum::routing::{get, post};
@@ -58,7 +57,7 @@ async fn log_in(mut current: CurrentRequest) -> Result<Response, Error> {
     start(call, &principal, Some((name, &ClientSecret::new(password))))
 }
 
-/// Begins the session of a person who has just logged in. `login`: the name and secret with which this site can forward
+/// Begins the session of a user who has just logged in. `login`: the name and secret with which this site can forward
 /// their changes to an authority.
 pub(super) fn start(
     call: &Call,
@@ -84,7 +83,7 @@ async fn log_out(mut current: CurrentRequest) -> Result<Response, Error> {
     end(&mut current.call).await
 }
 
-/// Ends the session of a request, and finds out whose it was.
+/// Ends the session of a request, and identifies its owner.
 pub(super) async fn end(call: &mut Call) -> Result<Response, Error> {
     same_origin(call)?;
     if matches!(call.credentials(), Ok(ClientCredentials::Session(_))) {
@@ -101,20 +100,21 @@ fn refused() -> Error {
     Error::new(StatusCode::UNAUTHORIZED, "UNAUTHORIZED", "wrong name or password")
 }
 
-/// Ends the session whose cookie came along.
+/// Ends the session in the request's cookie.
 fn end_old(call: &Call) {
     if let Ok(ClientCredentials::Session(old)) = call.credentials() {
         call.authenticator().end_session(&old);
     }
 }
 
-/// `Secure` when the client speaks HTTPS, whatever the public URL says, and by that URL behind a proxy that does not tell.
+/// Returns `Secure` if the client speaks HTTPS, whatever the public URL says. Behind a proxy that does not report the
+/// scheme, that URL decides.
 pub(super) fn secure_flag(call: &Call) -> &'static str {
     if call.client.secure || call.base().starts_with("https://") { "; Secure" } else { "" }
 }
 
-/// 200 with the cookie, which no script can read and no other site's form sends along. It ends with the browser unless it
-/// is to go at once.
+/// 200 with the cookie, which no script can read and no other site's form sends. It lasts until the browser closes,
+/// unless it is being deleted.
 fn cookie(call: &Call, id: &str, age: Option<u32>) -> Result<Response, Error> {
     let secure = secure_flag(call);
     let age = age.map_or_else(String::new, |seconds| format!("; Max-Age={seconds}"));

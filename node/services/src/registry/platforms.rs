@@ -31,7 +31,7 @@ struct IndexChild {
 
 #[derive(Deserialize)]
 struct ChildAnnotations {
-    /// The child about which BuildKit's attestation manifest speaks.
+    /// The subject of BuildKit's attestation manifest.
     #[serde(rename = "vnd.docker.reference.digest")]
     attests: Option<String>,
 }
@@ -99,7 +99,7 @@ impl Platform {
         self.os == image.os && self.os_version.as_ref().zip(image.os_version.as_ref()).is_none_or(|(a, b)| a == b)
     }
 
-    /// How far an image is from the best fit for this machine; `None` if it does not run there.
+    /// Returns an image's distance from the best fit for this machine; `None` if it does not run there.
     fn distance_to(&self, image: &Self) -> Option<u32> {
         if !self.has_os_of(image) {
             return None;
@@ -159,9 +159,10 @@ fn children(index: &[u8]) -> Option<Vec<IndexChild>> {
 pub(super) struct ChildSelection {
     /// The image that a runtime of each platform pulls. A platform without one is left out.
     pub(super) matched: Vec<(String, Digest)>,
-    /// These images, and the nested indexes in which a runtime searches on, in the order of the index.
+    /// The matched images and the nested indexes that a runtime descends into, in index order.
     pub(super) pulled: Vec<Digest>,
-    /// The same with equally good images, all variants where none was named, children without a platform, and attestations.
+    /// The pulled children plus equally good images, all variants where none was named, children without a platform,
+    /// and attestations.
     pub(super) placed: Vec<Digest>,
 }
 

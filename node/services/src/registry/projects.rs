@@ -1,4 +1,4 @@
-//! Projects: made by those who may, or by an administrator's push.
+//! Projects, created by permitted users or by an administrator's push.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use crate::directory::{self, DirectoryError, DirectorySnapshot, ProjectEntry, Pr
 use crate::policy::{AdminPermit, CreateProject, ProjectPermit, Sight, VisibleDirectory, rights};
 use storage::meta::Act;
 
-/// Most projects that belong to one person, who does not administer the system.
+/// Most projects that a user other than a system administrator may own.
 const MAX_OWNED: usize = 1000;
 
-/// A project someone wants.
+/// A request to create a project.
 #[derive(Clone, Debug)]
 pub struct NewProject {
     /// Its name.
@@ -26,30 +26,30 @@ pub struct NewProject {
     pub sparse: bool,
     /// Further settings.
     pub metadata: Metadata,
-    /// Most bytes, `Some(None)`: no bound; `None`: what is set for all.
+    /// The quota in bytes. `Some(None)`: unlimited; `None`: the system default.
     pub quota: Option<Option<u64>>,
 }
 
-/// What there is to know of a project beside its settings.
+/// Information about a project beyond its settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProjectDetails {
-    /// The id of its owner, when the account is still there.
+    /// The id of its owner, if the account still exists.
     pub owner: Option<u32>,
-    /// The roles of the one who asks, the strongest first.
+    /// The caller's roles, strongest first.
     pub roles: Vec<u32>,
-    /// How many repositories it has.
+    /// The number of repositories.
     pub repositories: u64,
-    /// The upstreams it takes from, by id and name, in their order.
+    /// Its upstreams by id and name, in priority order.
     pub upstreams: Vec<(u32, String)>,
-    /// The URL of the first of them, when anyone may pull its content through the project: runtimes are set up by that.
+    /// The URL of the first upstream, if anyone may pull its content through the project. Used to configure runtimes.
     pub mirror_of: Option<String>,
     /// Whether it is a proxy cache that enforces a gate.
     pub is_gated: bool,
     /// Whether it has retention rules or a schedule for them.
     pub has_retention: bool,
-    /// Whether the one who asks sees all of its repositories, and not only those of a grant.
+    /// Whether the caller sees all of its repositories, and not only those of a grant.
     pub is_seen_whole: bool,
-    /// Whether the one who asks has logged in. Nobody else learns the names of sites.
+    /// Whether the caller is authenticated. Site names are hidden from everyone else.
     pub is_for_account: bool,
 }
 
@@ -64,12 +64,12 @@ pub(super) fn still(book: &DirectorySnapshot, permit: &ProjectPermit) -> Result<
     }
 }
 
-/// As [`still`], of who administers the system.
+/// Like [`still`], for a system administrator.
 pub(super) fn still_administers(book: &DirectorySnapshot, permit: &AdminPermit) -> Result<(), DirectoryError> {
     if permit.holds_in(book) { Ok(()) } else { Err(not_any_more()) }
 }
 
-/// Whether a person may have one more project.
+/// Checks that a user may own one more project.
 fn has_room(book: &DirectorySnapshot, owner: Option<u32>) -> Result<(), DirectoryError> {
     let owner = owner.filter(|id| !rights::is_administrator(book, PrincipalKind::User(*id)));
     let Some(owner) = owner.and_then(|id| book.user_by_id(id)) else { return Ok(()) };
@@ -88,7 +88,7 @@ fn not_any_more() -> DirectoryError {
 }
 
 impl NewProject {
-    /// A private one, as a push makes it.
+    /// A private project, as a push creates it.
     #[must_use]
     pub const fn named(name: ProjectName) -> Self {
         Self { name, public: false, sparse: false, metadata: Metadata::new(), quota: None }
@@ -96,7 +96,8 @@ impl NewProject {
 }
 
 impl Registry {
-    /// Makes a project. That its owner may is the caller's to know: by the gate, or by being the node itself.
+    /// Creates a project without checking permissions. The caller must have authorized the owner, or act as the node
+    /// itself.
     pub(super) async fn make_project(
         &self,
         act: &Act,
@@ -117,7 +118,7 @@ impl Registry {
         made.ok_or(DirectoryError::Absent("project"))
     }
 
-    /// Makes a project for someone who may; a person becomes its administrator.
+    /// Creates a project for a permitted caller. A user becomes its administrator.
     pub async fn create_project(
         &self,
         permit: &CreateProject,
@@ -142,7 +143,7 @@ impl Registry {
         delete.await
     }
 
-    /// Deletes a project with all that is in it. It can be undone until its bytes are collected.
+    /// Deletes a project with all its content. It can be undone until its bytes are collected.
     pub async fn delete_full_project(
         &self,
         permit: &AdminPermit,
@@ -158,7 +159,8 @@ impl Registry {
         delete.await
     }
 
-    /// The projects someone may see and `wants`, by name. Asks what is wanted first: it costs less than what may be seen.
+    /// Returns the visible projects that match `wants`, by name. The filter runs first because it is cheaper than the
+    /// visibility check.
     #[must_use]
     pub fn seen_projects(
         &self,
@@ -171,7 +173,7 @@ impl Registry {
         })
     }
 
-    /// What there is to know of a project beside its settings.
+    /// Returns information about a project beyond its settings.
     pub async fn about_project(&self, sight: &Sight, project: &ProjectEntry) -> Result<ProjectDetails, InternalFault> {
         let repositories = self.count_repositories(sight, project).await?;
         Ok(self.directory.read(|book| ProjectDetails {
@@ -197,7 +199,7 @@ impl Registry {
         }))
     }
 
-    /// How many members of a project have each of the built-in roles.
+    /// Counts the members of a project for each built-in role.
     #[must_use]
     pub fn count_members(&self, permit: &ProjectPermit) -> BTreeMap<u32, u32> {
         self.directory.read(|book| {

@@ -1,4 +1,4 @@
-//! Reads as clients ask for them: what was pushed here, and where the project stands for other registries, what they have.
+//! Client reads, served from pushed content or, in a proxy project, from its upstreams.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -20,12 +20,12 @@ use crate::proxy::RegistryVendor;
 use ground::workers::aside::wait_aside;
 use ground::workers::breathe;
 
-/// A project that stands for a registry, to who names that registry.
+/// A proxy project that serves requests naming a registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorProject {
     /// The project.
     pub project: ProjectName,
-    /// Whether those without an account are given what it has.
+    /// Whether anonymous clients may pull from it.
     pub open: bool,
     /// The project's setting [`IN_PATH`].
     pub in_path: Option<bool>,
@@ -34,8 +34,8 @@ pub struct MirrorProject {
 }
 
 impl MirrorProject {
-    /// Tells whether a runtime has put this project in front of a name itself, as by containerd's `override_path`.
-    /// The upstream may have an owner who is called like the project, so only Docker Hub's names tell by themselves.
+    /// Whether a runtime has already prefixed a name with this project, as with containerd's `override_path`. The
+    /// upstream may have an owner with the project's name, so only Docker Hub's names are unambiguous.
     #[must_use]
     pub fn is_named_in(&self, name: &RepositoryName) -> bool {
         name.project_str() == self.project.as_str()
@@ -43,19 +43,19 @@ impl MirrorProject {
     }
 }
 
-/// What is done at a pull, and why.
+/// An explanation of how a pull would be served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WhyPull {
-    /// The upstreams that would be asked, and whether each is left alone for now.
+    /// The upstreams that would be queried, and whether each is currently skipped.
     pub upstreams: Vec<(String, bool)>,
     /// The upstreams whose last request failed, each with the cause.
     pub failures: Vec<(String, String)>,
-    /// What follows; `None`: it was pushed here, and nobody is asked.
+    /// The plan for the pull; `None`: the image was pushed here, and no upstream is queried.
     pub plan: Option<Plan>,
 }
 
 impl Registry {
-    /// The projects that stand for the registry runtimes call so: those that ask it first and were made first before others.
+    /// Returns the proxy projects for the registry `ns`, ordered by upstream priority and then by age.
     #[must_use]
     pub fn stand_ins(&self, ns: &str) -> Vec<MirrorProject> {
         self.directory.read(|book| {
@@ -72,14 +72,14 @@ impl Registry {
                 project: project.name.clone(),
                 open: upstream.open && project.settings.public,
                 in_path: project.settings.metadata.get(IN_PATH).map(|value| value == "true"),
-                // Docker Hub is also reached through other mirrors, whose type does not tell.
+                // Docker Hub is also reached through other mirrors, whose type does not reveal that.
                 is_of_docker_hub: is_docker_hub || project.name.as_str() == "dockerhub",
             };
             stands.into_iter().map(|(_, project)| stand_in(project)).collect()
         })
     }
 
-    /// The manifest that a digest names, for the node's own work.
+    /// Reads a manifest for the node's internal use.
     pub(super) async fn read_manifest(
         &self,
         permit: &Permit<PullRight>,
@@ -90,12 +90,13 @@ impl Registry {
         Ok(served)
     }
 
-    /// The manifest that a client gets for a reference. `head`: it wants no more than the digest, type and size.
+    /// Returns the manifest that a client gets for a reference. `head`: only the digest, type and size are needed.
     ///
     /// A client that is about to push skips the push if the tag has its digest, so its `HEAD` gets no earlier version.
-    /// A failure would end its push, so a manifest that is out of reach is unknown to it.
+    /// A failure would abort its push, so an unreachable manifest is reported as unknown.
     ///
-    /// A gate may wait with the manifest in memory, so `reserve` is asked for that many bytes first. `None`: it refused.
+    /// A gate may wait with the manifest in memory, so `reserve` is called for that many bytes first. `None`: it
+    /// refused.
     pub async fn pull_manifest<Share>(
         &self,
         permit: &Permit<PullRight>,
@@ -111,7 +112,7 @@ impl Registry {
             Reference::Tag(tag) if !is_before_push => Some(TagRequest { permit, tag, id: request, reserve: &reserve }),
             Reference::Tag(_) | Reference::Digest(_) => None,
         };
-        // In a block, so that the two steps share their room in the future of a request.
+        // In a block, so that the two steps share their space in the request's future.
         let newest = {
             let newest = pin!(self.read_manifest_in(permit, place, reference, needs_no_bytes));
             match &request {
@@ -144,7 +145,7 @@ impl Registry {
         Ok(Some(served))
     }
 
-    /// The same before any gate. `place`: what the permit's repository stands for.
+    /// Reads a manifest without applying gates. `place`: the upstream repository that the permit's repository proxies.
     pub(super) async fn read_manifest_in(
         &self,
         permit: &Permit<PullRight>,
@@ -155,7 +156,7 @@ impl Registry {
         let Some(place) = place else {
             return Ok(self.manifest(permit, reference).await?.into());
         };
-        // What was pushed before the project stood for others is its own.
+        // Content pushed before the project became a proxy takes precedence.
         for name in place.repositories() {
             if let Some(own) = self.pushed_manifest(name, reference).await? {
                 return self.if_permitted(permit, own.into()).await?.ok_or(ManifestError::Unknown);
@@ -192,7 +193,7 @@ impl Registry {
                 Err(error) => return Err(error),
             }
         }
-        // What was pushed at another site before the project stood for others.
+        // Content pushed at another site before the project became a proxy.
         for name in place.repositories() {
             if let Some(wanted) = self.fetch.wanted(name, digest).await?
                 && let Ok(coming) = Box::pin(self.fetch.from_sites(wanted)).await
@@ -212,7 +213,7 @@ impl Registry {
         Some(Blob { digest: *digest, size: self.mirror.size(&place, digest)? })
     }
 
-    /// Tags of a repository that stands for another; `None`: it does not.
+    /// Lists the tags of a proxied repository; `None` if it is not proxied.
     pub(super) async fn mirrored_tags(
         &self,
         permit: &Permit<PullRight>,
@@ -225,7 +226,7 @@ impl Registry {
         })
     }
 
-    /// What refers to a manifest of another registry; `None`: the repository stands for none.
+    /// Lists the referrers of an upstream manifest; `None` if the repository is not proxied.
     pub(super) async fn mirrored_referrers(
         &self,
         permit: &Permit<PullRight>,
@@ -237,8 +238,7 @@ impl Registry {
         let all = match self.mirror.referrers(&place, subject).await {
             Ok(all) => all,
             Err(MirrorError::Absent(_) | MirrorError::NotTaken(_) | MirrorError::Pinned) => Vec::new(),
-            // That nothing refers to it would be believed: an image without a signature is another thing than one whose
-            // signature can't be asked for.
+            // A client would trust an empty list, and mistake an unreachable signature for a missing one.
             Err(error) => return Some(Err(error)),
         };
         let mut named: Vec<(String, Referrer)> = all.into_iter().map(|one| (one.digest.to_string(), one)).collect();
@@ -252,7 +252,7 @@ impl Registry {
         Some(Ok(Listing { items: named.into_iter().map(|(_, one)| one).collect(), more }))
     }
 
-    /// All platforms of a pushed image, one blob at a time.
+    /// Prefetches all platforms of a pushed image, one blob at a time.
     pub(super) async fn prefetch_from_sites(
         &self,
         repository: &RepositoryName,
@@ -304,7 +304,7 @@ impl Registry {
         Ok((fetched.manifests > 0).then_some(fetched))
     }
 
-    /// What would be done at a pull of a tag.
+    /// Explains how a pull of a tag would be served.
     pub async fn why_pull(
         &self,
         _permit: &ProjectPermit,
@@ -329,7 +329,7 @@ impl Registry {
         Ok(WhyPull { upstreams, failures, plan: Some(self.mirror.plan(&place, tag).await?) })
     }
 
-    /// The caches of other registries' content.
+    /// The proxy cache.
     #[must_use]
     pub const fn mirror(&self) -> &super::Mirror {
         &self.mirror

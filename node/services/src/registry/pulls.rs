@@ -1,8 +1,7 @@
-//! Pulls of manifests, counted in memory and noted in batches: a pull never waits for a write.
+//! Manifest pull counts, accumulated in memory and written in batches, so a pull never waits for a write.
 //!
-//! Owns what was counted and is not noted yet. A crash loses that: a few seconds of counts. When more different things
-//! are pulled between two batches than there is room for, the counts of the rest are lost, too, and the
-//! log tells how many.
+//! State: the unwritten counts, of which a crash loses a few seconds. If too many distinct manifests are pulled between
+//! two batches, the excess counts are dropped and their number is logged.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::PoisonError;
@@ -13,15 +12,15 @@ use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 
 use storage::meta::{ManifestPulls, MetaError, MetaStore};
 
-/// Most different things counted between two batches: some megabytes.
+/// Most distinct entries between two batches: a few megabytes.
 const MAX_COUNTED: usize = 16_384;
 
-/// Most of them in one intent: a push waits about 10 ms behind it.
+/// Most entries in one intent: a push waits about 10 ms behind it.
 const BATCH: usize = 2048;
 
 type Key = (RepositoryName, Digest, Option<Tag>);
 
-/// What was pulled since the last batch.
+/// The pulls since the last batch.
 #[derive(Debug, Default)]
 pub(super) struct PullLog {
     counted: Mutex<HashMap<Key, (u64, Timestamp)>>,
@@ -49,13 +48,13 @@ impl PullLog {
         *last = at.max(*last);
     }
 
-    /// Pulls that were not counted for want of room since the last batch.
+    /// The number of pulls dropped since the last batch because the log was full.
     #[cfg(test)]
     fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
 
-    /// Notes what was counted, and returns the repositories. What could not be noted is counted again.
+    /// Writes the counts and returns their repositories. Counts that could not be written are put back.
     ///
     /// # Errors
     /// [`MetaError`] of the first batch that failed.

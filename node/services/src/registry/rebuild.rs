@@ -21,7 +21,7 @@ const PAGE: usize = 256;
 /// Most missing images that a report names.
 const MAX_NAMED: usize = 1000;
 
-/// Between two looks at whether the records have arrived.
+/// The interval of polling for the records' arrival.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// A run has no parameters.
@@ -29,7 +29,8 @@ const LOOK: Duration = Duration::from_millis(200);
 #[serde(deny_unknown_fields)]
 pub(super) struct RebuildJob {}
 
-/// Whether a rule lets bytes move at any time and speed. The others are left to the worker that keeps their limits.
+/// Whether a rule allows transfers at any time and speed. Other rules are left to the worker that enforces their
+/// limits.
 fn is_unlimited(rule: &PlacementRule) -> bool {
     let policy = rule.policy();
     policy.mode == PlacementMode::Eager && policy.windows.is_empty() && policy.rate == 0 && policy.monthly_bytes == 0
@@ -78,7 +79,7 @@ impl JobKind for RebuildJob {
 }
 
 impl Registry {
-    /// Waits until this site has had the same records as another.
+    /// Waits until this site has been in sync with a peer.
     async fn until_records_are_here(&self, job: &JobHandle) -> Result<(), InternalFault> {
         let Some(member) = self.mesh.member() else { return Ok(()) };
         while member.picture().await.is_none_or(|picture| picture.agreed.is_none()) {
@@ -94,7 +95,7 @@ impl Registry {
 struct Rebuild<'a> {
     registry: &'a Registry,
     job: &'a JobHandle,
-    /// The keys that this site had before.
+    /// This site's previous keys.
     earlier: Vec<NodeKey>,
     report: SiteRebuildReport,
 }

@@ -1,4 +1,4 @@
-//! What the records tell a person: the history of a tag, conflicts, and the words that settle them.
+//! The user's view of records: tag history, conflicts, and the operations that resolve them.
 
 use std::sync::Arc;
 
@@ -18,13 +18,13 @@ use storage::meta::{
     PublishManifest, TagVersion, Topic, called,
 };
 
-/// Most versions, or conflicts, in one answer.
+/// Most versions, or conflicts, in one response.
 const MOST: usize = 1000;
 
-/// Why something was not shown, or not settled.
+/// An error in reading history or resolving a conflict.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordsError {
-    /// Nothing was ever said of it.
+    /// No record of it exists.
     #[error("this site has no record of that: check the repository, tag and digest, and `portolan deleted list`")]
     Unknown,
     /// There is nothing to undo or to choose.
@@ -32,10 +32,10 @@ pub enum RecordsError {
         "there is nothing to restore or resolve: it is neither deleted nor in conflict (`portolan conflicts list`)"
     )]
     Settled,
-    /// No side of the conflict names that.
+    /// The choice matches no side of the conflict.
     #[error("no side of the conflict names that digest: choose one that `portolan conflicts list` shows")]
     NoHead,
-    /// A tag is settled by what it shall name.
+    /// A tag conflict must be resolved by a digest.
     #[error("that record is a version of the tag {0}:{1}: choose the digest that the tag should point to")]
     NeedsDigest(RepositoryName, Tag),
     /// The manifest is not in the repository.
@@ -43,7 +43,7 @@ pub enum RecordsError {
         "the manifest {0} is not in this repository any more: try a site that holds it (--site NAME), or push it again"
     )]
     ManifestGone(Digest),
-    /// The bytes of the manifest are not here, or are no manifest.
+    /// The manifest's bytes are not stored here, or are not a valid manifest.
     #[error(
         "the content of that manifest is not stored here: try a site that holds it (--site NAME), or push it again"
     )]
@@ -51,10 +51,10 @@ pub enum RecordsError {
     /// There is no project to copy an image into.
     #[error("the project {0} is deleted: restore it (`portolan project undelete {0}`), or create it again")]
     ProjectDeleted(ProjectName),
-    /// What it needs is not here any more.
+    /// Content that the manifest needs is no longer here.
     #[error("that manifest can't be restored: {0}")]
     Refused(ManifestError),
-    /// Not the client's fault.
+    /// An internal error.
     #[error(transparent)]
     Fault(#[from] InternalFault),
 }
@@ -89,7 +89,7 @@ impl From<MetaError> for RecordsError {
     }
 }
 
-/// A record as it is shown, with the names of its sites.
+/// Converts a record to a history entry, with the names of its sites.
 pub(super) fn history_entry(trust: &MeshTrust, held: &StoredRecord) -> HistoryEntry {
     let (record, body) = (&held.record, held.record.body());
     let signed = body.map_or("", |body| body.actor.as_str());
@@ -130,7 +130,7 @@ fn open_conflict(trust: &MeshTrust, book: &DirectorySnapshot, conflict: &Conflic
 }
 
 impl Registry {
-    /// Versions of a tag, newest first, at most `limit`; none when nothing was ever said of it.
+    /// Returns at most `limit` versions of a tag, newest first; none if it has no records.
     ///
     /// # Errors
     /// [`RecordsError::Unknown`].
@@ -161,13 +161,13 @@ impl Registry {
         Ok(records.iter().map(|held| history_entry(&trust, held)).collect())
     }
 
-    /// Conflicts nobody has settled.
+    /// Lists unresolved conflicts.
     pub async fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, InternalFault> {
         let (conflicts, trust) = (self.store.meta().conflicts(MOST).await?, self.store.meta().trust());
         Ok(conflicts.iter().map(|conflict| self.directory.read(|book| open_conflict(&trust, book, conflict))).collect())
     }
 
-    /// Settles what a tag names; answers with that.
+    /// Decides the digest that a tag points to, and returns it.
     ///
     /// # Errors
     /// [`RecordsError`]; then nothing was written.
@@ -183,7 +183,7 @@ impl Registry {
         let due = self.store.due();
         let decide = DecideTag { repository, tag, choice, due, act };
         let mut decided = self.store.meta().decide_tag(decide.clone()).await?;
-        // The tag went with its image: both come back.
+        // The tag was deleted with its image, so restore both.
         if let (DecideTagOutcome::ManifestGone(digest), Choice::Last) = (&decided, &decide.choice) {
             match Box::pin(self.undelete_manifest(permit, &decide.repository, digest, request)).await {
                 Ok(()) => decided = self.store.meta().decide_tag(decide).await?,
@@ -201,7 +201,7 @@ impl Registry {
         }
     }
 
-    /// Settles a conflict about anything but a tag for one of its sides, named by its record.
+    /// Resolves a conflict other than a tag's in favor of the side with this record.
     ///
     /// # Errors
     /// [`RecordsError`]; then nothing was written.
@@ -223,18 +223,18 @@ impl Registry {
         }
     }
 
-    /// Whoever is told that something is decided finds accounts as they are by it.
+    /// Refreshes the directory, so that accounts reflect a decision before the caller gets the response.
     pub(super) async fn hear_of_accounts(&self) {
         if let Err(error) = self.directory.refresh().await {
             tracing::warn!(%error, "account changes can't be read yet");
         }
     }
 
-    /// Lets a deleted or void manifest be part of its repository again, while its bytes are here: by a push of them. The platforms
-    /// that were deleted with an index come back before it.
+    /// Restores a deleted or void manifest by pushing its bytes again, while they are still stored. Platforms that were
+    /// deleted with an index are restored before it.
     ///
     /// # Errors
-    /// [`RecordsError`]; platforms that came back by then stay.
+    /// [`RecordsError`]; platforms that were already restored stay.
     pub async fn undelete_manifest(
         &self,
         permit: &AdminPermit,
@@ -242,7 +242,7 @@ impl Registry {
         digest: &Digest,
         request: &Arc<str>,
     ) -> Result<(), RecordsError> {
-        /// Levels of indexes within indexes that come back in one call.
+        /// Levels of nested indexes restored in one call.
         const LEVELS: u8 = 4;
         self.publish_again(repository, digest, self.act(permit.actor(), request), LEVELS).await
     }
@@ -258,7 +258,8 @@ impl Registry {
         let project = meta.project(&repository.project()).await?.ok_or(RecordsError::Unknown)?;
         let scope = meta.scope(&project.name).await?.ok_or(RecordsError::Unknown)?;
         let hold = meta.hold_of(&LinkOf { repository: repository.clone(), project: scope }, digest).await?;
-        // This site may never have fetched some parts. The sites that hold them put them back when they hear of this.
+        // This site may never have fetched some parts. The sites that hold them restore them when they receive this
+        // change.
         let is_held = hold.is_some();
         let Some(media_type) = meta.deleted_manifest(repository, digest).await?.or(hold.map(|hold| hold.media_type))
         else {

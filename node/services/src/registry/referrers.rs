@@ -1,4 +1,4 @@
-//! Referrers: the manifests that speak about another.
+//! Referrers: manifests that have another manifest as their subject.
 
 use std::collections::BTreeSet;
 
@@ -22,18 +22,18 @@ const MAX_RETRIED: usize = 16;
 pub struct Referrers {
     /// The entries.
     pub listing: Listing<Referrer>,
-    /// Whether the artifact type asked for was applied.
+    /// Whether the artifact type filter was applied.
     pub filtered: bool,
 }
 
 impl Registry {
-    /// Whether another registry has to be asked what speaks about the manifests of a repository.
+    /// Whether the referrers of a repository must be fetched from an upstream.
     #[must_use]
     pub fn asks_for_referrers(&self, repository: &RepositoryName) -> bool {
         self.mirror.place(repository).is_some()
     }
 
-    /// Whether anything that was pushed speaks about a manifest: of most nothing does.
+    /// Whether a manifest has any pushed referrer. Most have none.
     pub async fn is_spoken_about(&self, permit: &Permit<PullRight>, subject: &Digest) -> Result<bool, InternalFault> {
         let first = Page { after: None, limit: 1 };
         Ok(!self.store.meta().referring(permit.repository(), subject, first).await?.items.is_empty())
@@ -42,7 +42,7 @@ impl Registry {
     /// A page of the manifests whose subject is `subject`, which need not be here. Empty when there are none.
     ///
     /// # Errors
-    /// [`ManifestError`], when another registry or site can't be asked.
+    /// [`ManifestError`] if an upstream or a site is unreachable.
     pub async fn referrers(
         &self,
         permit: &Permit<PullRight>,
@@ -88,7 +88,7 @@ impl Registry {
         if remote.is_empty() || listing.items.iter().any(|entry| !remote.contains(&entry.digest)) {
             return Ok(listing);
         }
-        // As for a pull: no wait after an earlier failure, and "no site has it" is an answer.
+        // As for a pull: do not wait after an earlier failure, and treat "no site has it" as a result.
         let (mut lost, is_partial) = (BTreeSet::new(), remote.len() > MAX_RETRIED);
         for digest in remote.into_iter().take(MAX_RETRIED) {
             match wait_aside(Box::pin(self.fetch.manifest(repository, &digest))).await {

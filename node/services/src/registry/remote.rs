@@ -1,4 +1,4 @@
-//! How the registry reads manifests whose bytes may be only at other sites.
+//! Reads of manifests whose bytes may be stored only at other sites.
 
 use protocol::{Digest, Manifest, Reference, RepositoryName};
 
@@ -15,7 +15,7 @@ pub(super) const SMALL_BLOB: u64 = protocol::tree::GROUP as u64;
 /// Remote manifests of a repository that are fetched in one round.
 const ROUND: usize = 256;
 
-/// The refusal of an answer that would be wrong without manifests of other sites.
+/// The error for a response that would be wrong without manifests of other sites.
 pub(super) fn manifests_unavailable() -> ManifestError {
     FetchError::Unreachable("the answer depends on manifests that have not been fetched".into()).into()
 }
@@ -40,7 +40,7 @@ impl Registry {
         Ok(meta.manifest(name, &Reference::Digest(listed.digest)).await.map_err(InternalFault::from)?)
     }
 
-    /// The required blobs and the children of a manifest: by its bytes, or else by its records.
+    /// Returns the required blobs and the children of a manifest, from its bytes or else from its records.
     pub(super) async fn parts_named(
         &self,
         name: &RepositoryName,
@@ -88,7 +88,7 @@ impl Registry {
         repository: &RepositoryView,
         survey: Survey,
     ) -> Result<(), ManifestError> {
-        // A search through more is refused.
+        // A search through more artifacts is rejected.
         if !(survey.types || survey.artifact_types) || repository.artifacts > MAX_LOOKED as u64 {
             return Ok(());
         }

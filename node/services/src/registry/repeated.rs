@@ -1,8 +1,10 @@
-//! What was said in one project, said again in the one that its name means. Decides, signs, and keeps nothing.
+//! Replays the records of a duplicate project into the project that won the name. It selects and signs, and stores
+//! nothing.
 //!
-//! Manifests and tags become records of this node, with the times and the people of before, and without predecessors: nobody in the
-//! other project had seen them. So of a tag that both have, the later push counts, and both are kept and shown. An immutable
-//! tag of the other project stays as it is. What was said again once is not said a second time, also when somebody has deleted it since.
+//! Manifests and tags become records of this node, with their original times and actors, and without predecessors,
+//! because nobody in the other project had seen them. So for a tag in both projects the later push wins, and both are
+//! kept and shown. An immutable tag of the other project is unchanged. A record is replayed only once, even if it has
+//! been deleted since.
 
 use std::sync::Arc;
 
@@ -15,25 +17,26 @@ use protocol::view::{ImmutableTags, Topic};
 use crate::directory::ProjectEntry;
 use storage::meta::{MetaError, MetaStore, TagVersion, pushed_as};
 
-/// Versions of a tag looked through for one that is there.
+/// Most versions of a tag that are searched for an existing one.
 const HISTORY: usize = 1000;
 
-/// Who says it again, and where it was said.
+/// The source, target and signer of a replay.
 pub(super) struct Voice<'a> {
-    /// Where it was said.
+    /// The source store.
     pub(super) from: &'a dyn MetaStore,
-    /// Where it is said again.
+    /// The target store.
     pub(super) into: &'a dyn MetaStore,
-    /// What this node signs with.
+    /// This node's signing key.
     pub(super) secret: &'a NodeSecret,
-    /// Now: nothing is said of later.
+    /// The current time. No replayed record is dated later.
     pub(super) now: Timestamp,
-    /// The rules of the project in which it is said again.
+    /// The immutability rules of the target project.
     pub(super) immutable: ImmutableTags,
 }
 
 impl Voice<'_> {
-    /// What these records of one project say in another, as far as it counts and is not said there; `actor` names who said it.
+    /// Replays these records into `project`, skipping those that are obsolete or already there. `actor` maps the
+    /// original actor's name.
     pub(super) async fn repeat(
         &self,
         project: &ProjectEntry,
@@ -42,7 +45,7 @@ impl Voice<'_> {
     ) -> Result<Vec<StoredRecord>, MetaError> {
         let Some(first) = records.first() else { return Ok(Vec::new()) };
         let grant = self.into.membership().grant;
-        // A life of its own for these records, and another each time: less may be left to say after a crash.
+        // These records get their own life, a new one on each attempt: fewer may be left to replay after a crash.
         let mut seed = [first.record.id().0, grant.0, project.scope.0].concat();
         seed.extend(self.now.0.to_le_bytes());
         let [a, b, c, d, e, f, g, h, ..] = blake3::derive_key("portolan said again 1", &seed);
@@ -81,7 +84,7 @@ impl Voice<'_> {
         Ok(live.map_or(now, |live| now.min(HybridTime(live.record.time().0.saturating_sub(1)))))
     }
 
-    /// What a record says in another project; `None`: nothing that is not said there, or what counts no more.
+    /// Translates a record for another project; `None` if it is already there or obsolete.
     async fn anew(&self, project: &ProjectEntry, held: &StoredRecord) -> Result<Option<(Topic, Vec<u8>)>, MetaError> {
         let Some(old) = Topic::of(&held.record) else { return Ok(None) };
         if !matches!(old.kind, RecordKind::MANIFEST | RecordKind::TAG) {
@@ -105,7 +108,7 @@ impl Voice<'_> {
                 if !there.is_empty() {
                     let (at, history) =
                         (held.record.time().moment(), self.into.tag_history(&repository, &tag, HISTORY).await?);
-                    // Where they went on from the same image, they went on; and what was said again once, was said.
+                    // Skip if the target has moved on from the same image, or the record was already replayed.
                     if history.iter().any(|was| was.digest == Some(digest) && (names_one || was.at == at)) {
                         return Ok(None);
                     }
@@ -118,7 +121,7 @@ impl Voice<'_> {
         }
     }
 
-    /// Whether this node said a record again before, and somebody deleted what it said: these are the heads.
+    /// Whether this node replayed a record before and `heads` are the deletion of that replay.
     async fn was_said(&self, heads: &[StoredRecord], held: &StoredRecord) -> Result<bool, MetaError> {
         let deleted = heads.iter().filter_map(|head| head.record.body()).flat_map(|body| body.prev.clone()).collect();
         let (me, time) = (self.secret.key(), held.record.time());

@@ -1,4 +1,4 @@
-//! What residency means for pulls, pushes, copies and forwarded requests. [`crate::mesh::residency`] decides.
+//! Residency checks for pulls, pushes, copies and forwarded requests. [`crate::mesh::residency`] decides.
 
 use protocol::RepositoryName;
 use protocol::identity::NodeKey;
@@ -16,7 +16,7 @@ impl Registry {
         self.directory.read(|book| RepositoryResidency::of(book, repository))
     }
 
-    /// Refuses to take or serve bytes of a repository at a site outside its regions.
+    /// Refuses to accept or serve bytes of a repository at a site outside its regions.
     ///
     /// # Errors
     /// [`FetchError::Forbidden`].
@@ -24,7 +24,7 @@ impl Registry {
         Ok(self.fetch.check_region(repository)?)
     }
 
-    /// Refuses to hand bytes of a repository to a site outside its regions.
+    /// Refuses to send bytes of a repository to a site outside its regions.
     pub fn check_region_of(&self, site: &NodeKey, repository: &RepositoryName) -> Result<(), Box<ResidencyRefusal>> {
         self.mesh.check_residency(self.residency_of(repository).as_ref(), site)
     }

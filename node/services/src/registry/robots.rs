@@ -1,7 +1,7 @@
-//! Robots: who may give them what.
+//! Robot accounts and the delegation of permissions to them.
 //!
-//! What is given to a robot is the giver's own to give, so that nobody reaches by a robot what they have no right to
-//! themselves (CVE-2019-16919); that holds for a secret too, which is all that its robot may do.
+//! A caller can give a robot only permissions that it holds itself, so a robot can't be used to escalate privileges
+//! (CVE-2019-16919). The same holds for a secret, which carries all permissions of its robot.
 
 use std::sync::Arc;
 
@@ -16,58 +16,58 @@ use crate::policy::rights::{AccessTarget, EVERYWHERE, SYSTEM, allows, may_hand_o
 use crate::policy::roles::{PROJECT_VOCABULARY, SYSTEM_VOCABULARY};
 use crate::policy::{Permission, Resource, RobotPermit, Sight, Verb};
 
-/// Something a robot shall be able to do, at a place of its record: `/`, `*`, or a project's name.
+/// A permission requested for a robot, in a namespace of its record: `/`, `*`, or a project's name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestedPermission {
-    /// The place.
+    /// The namespace.
     pub namespace: String,
-    /// What.
+    /// The permission.
     pub permission: Permission,
 }
 
-/// A robot someone wants.
+/// A request to create a robot.
 #[derive(Clone, Debug)]
 pub struct NewRobot {
     /// Its name, without prefix and project.
     pub name: String,
-    /// What it shall be able to do.
+    /// The requested permissions.
     pub gifts: Vec<RequestedPermission>,
-    /// How many days it lives; `None`: for ever.
+    /// The lifetime in days; `None`: unlimited.
     pub days: Option<u32>,
     /// Free text.
     pub description: String,
-    /// Whether it is shut out at first.
+    /// Whether it is created disabled.
     pub disabled: bool,
     /// Whether its pulls do not count as a use of the image.
     pub ignore_pulls: bool,
 }
 
-/// What is to be different about a robot.
+/// A request to change a robot.
 #[derive(Clone, Debug, Default)]
 pub struct RobotWish {
-    /// What it shall be able to do; `None`: as before.
+    /// The new permissions; `None`: unchanged.
     pub gifts: Option<Vec<RequestedPermission>>,
-    /// How many days it lives.
+    /// The lifetime in days.
     pub days: Option<Option<u32>>,
     /// Free text.
     pub description: Option<String>,
-    /// Whether it is shut out.
+    /// Whether it is disabled.
     pub disabled: Option<bool>,
     /// Whether its pulls do not count as a use of the image.
     pub ignore_pulls: Option<bool>,
 }
 
-/// How a record names the account that made a robot: by its id, which is nobody else's ever.
+/// Encodes a robot's creator for its record, by id, because ids are never reused.
 fn creator_word(kind: PrincipalKind) -> String {
     match kind {
         PrincipalKind::User(id) => format!("u{id}"),
         PrincipalKind::Robot(id) => format!("r{id}"),
-        // The operator acts for the administrator; nobody who did not log in makes robots.
+        // The operator acts as the administrator; anonymous clients never create robots.
         PrincipalKind::Operator | PrincipalKind::Anonymous => format!("u{}", directory::USER_ADMIN),
     }
 }
 
-/// The account that made a robot, by a letter for its kind and its id.
+/// Decodes the account that created a robot from a letter for its kind and its id.
 #[must_use]
 pub fn creator(robot: &RobotEntry) -> Option<PrincipalKind> {
     let (kind, id) = robot.is.is.creator.split_at_checked(1)?;
@@ -79,7 +79,7 @@ pub fn creator(robot: &RobotEntry) -> Option<PrincipalKind> {
     }
 }
 
-/// Whether a robot of `project`, or of the system, can be given this.
+/// Checks that these permissions are valid for a robot of `project`, or of the system.
 fn check_gifts(project: Option<&ProjectName>, gifts: &[RequestedPermission]) -> Result<(), DirectoryError> {
     let invalid = |text: String| Err(DirectoryError::Invalid(text));
     for RequestedPermission { namespace, permission } in gifts {
@@ -96,7 +96,7 @@ fn check_gifts(project: Option<&ProjectName>, gifts: &[RequestedPermission]) -> 
     Ok(())
 }
 
-/// Whether `giver` may give all this, and each project is there.
+/// Checks that `giver` may delegate all these permissions, and that each project exists.
 fn check_giver<'g>(
     book: &DirectorySnapshot,
     giver: PrincipalKind,
@@ -118,7 +118,7 @@ fn check_giver<'g>(
     Ok(())
 }
 
-/// What a robot was given, from its record. What can't be read is no permission to anyone.
+/// Reads a robot's permissions from its record. Unreadable entries grant nothing.
 #[must_use]
 pub fn gifts_of(robot: &RobotEntry) -> Vec<RequestedPermission> {
     let read = |text: &String| {
@@ -134,14 +134,14 @@ fn record(gifts: &[RequestedPermission]) -> Vec<String> {
     gifts.iter().map(|gift| robot_permission(&gift.namespace, gift.permission)).collect()
 }
 
-/// The robot of an id, if the permit is about where it belongs.
+/// Looks up a robot by id, if it belongs to the permit's project or to the system as the permit does.
 fn robot_of<'b>(book: &'b DirectorySnapshot, permit: &RobotPermit, id: u32) -> Result<&'b RobotEntry, DirectoryError> {
     permit.within().map_or(Ok(()), |within| still(book, within))?;
     let scope = permit.project().map(|project| project.scope);
     book.robot_by_id(id).filter(|robot| robot.scope == scope).ok_or(DirectoryError::Absent("robot"))
 }
 
-/// Whether someone may see a robot in a list.
+/// Whether the caller may see a robot in a list.
 fn is_listed(book: &DirectorySnapshot, sight: &Sight, robot: &RobotEntry) -> bool {
     const LIST: Permission = Permission::new(Resource::Robot, Verb::List);
     match robot.scope {
@@ -151,8 +151,8 @@ fn is_listed(book: &DirectorySnapshot, sight: &Sight, robot: &RobotEntry) -> boo
 }
 
 impl Registry {
-    /// The robots that go on working when an account is gone, of one project or of all: those it made and those that these
-    /// made, by their full names, as far as they may be seen. `wants`: those of this scope.
+    /// Returns the full names of the visible robots that keep working after an account is deleted: those it created,
+    /// directly or through other robots. `wants` filters them by scope.
     #[must_use]
     pub fn robots_made_by(
         &self,
@@ -181,7 +181,7 @@ impl Registry {
         })
     }
 
-    /// Makes a robot; gives back its id and its secret, which is told this once.
+    /// Creates a robot. Returns its id and its secret, which is revealed only this once.
     pub async fn create_robot(
         &self,
         permit: &RobotPermit,
@@ -215,7 +215,7 @@ impl Registry {
         Ok((make.await?, secret))
     }
 
-    /// Changes a robot. What is new among its permissions is the holder's to give.
+    /// Changes a robot. The caller must be allowed to delegate any new permission.
     pub async fn change_robot(
         &self,
         permit: &RobotPermit,
@@ -233,7 +233,7 @@ impl Registry {
         let change = self.directory.change(&act, |draft| {
             let robot = robot_of(draft.book, permit, id)?;
             let (held, was) = (gifts_of(robot), &robot.is.is);
-            // To enable a robot or lengthen its life is to give it all its permissions again.
+            // Enabling a robot or extending its lifetime counts as granting all its permissions again.
             let lives_longer = days.is_some_and(|days| days.unwrap_or(u32::MAX) > was.days.unwrap_or(u32::MAX));
             let is_revived = lives_longer || (was.disabled && disabled == Some(false));
             let new = gifts.unwrap_or(&held).iter().filter(|gift| is_revived || !held.contains(gift));
@@ -243,11 +243,11 @@ impl Registry {
         change.await
     }
 
-    /// Gives a robot another secret: a chosen one, as [`Authenticator::keep_robot_secret`] keeps it, or one that is made and
-    /// given back.
+    /// Replaces a robot's secret, either with a chosen one in the form from [`Authenticator::keep_robot_secret`], or
+    /// with a generated one that is returned.
     ///
     /// # Errors
-    /// [`DirectoryError`]; [`DirectoryError::Refused`] for one who has less than the robot.
+    /// [`DirectoryError`]; [`DirectoryError::Refused`] if the caller has fewer permissions than the robot.
     pub async fn refresh_robot(
         &self,
         permit: &RobotPermit,
@@ -266,7 +266,7 @@ impl Registry {
         let act = self.act(permit.actor(), request);
         let refresh = self.directory.change(&act, |draft| {
             let robot = robot_of(draft.book, permit, id)?;
-            // Who has its secret is the robot.
+            // Anyone with the secret can act as the robot.
             let gifts = gifts_of(robot);
             gifts.iter().try_for_each(|RequestedPermission { namespace, permission }| {
                 let may = may_hand_on(draft.book, permit.holder(), *permission, namespace);

@@ -1,6 +1,6 @@
-//! What people look at: repositories as they are listed and found, and what is said of them.
+//! Listing, searching and describing repositories.
 //!
-//! What is done with one repository is proven by a [`ProjectPermit`]; of many a [`Sight`] says which are shown.
+//! An operation on one repository needs a [`ProjectPermit`]; for lists, a [`Sight`] decides which are visible.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use storage::meta::{
     RepositoryOrder, RepositoryView, delete_in_steps,
 };
 
-/// Most bytes of what is said of a repository.
+/// Most bytes of a repository's description.
 pub const MAX_DESCRIPTION: usize = 64 * 1024;
 
 /// Repositories that a survey reads at once. With the longest descriptions they take 32 MiB.
@@ -25,19 +25,19 @@ const SURVEYED_AT_ONCE: usize = 512;
 /// Bytes of each description that a survey keeps, to sort by.
 const DESCRIPTION_START: usize = 256;
 
-/// Tags and manifests of a repository that are deleted at once: other writes come in between.
+/// Tags and manifests of a repository deleted in one step, so that other writes can interleave.
 const STEP: usize = 200;
 
-/// Most items of one page of a listing by place.
+/// Most items in one page of an offset-based listing.
 pub(super) const MAX_PAGE: usize = 100;
 
-/// To see repositories in a list.
+/// The permission to list repositories.
 pub const LIST_REPOSITORIES: Permission = Permission::new(Resource::Repository, Verb::List);
 const READ: Permission = Permission::new(Resource::Repository, Verb::Read);
 const UPDATE: Permission = Permission::new(Resource::Repository, Verb::Update);
 const DELETE: Permission = Permission::new(Resource::Repository, Verb::Delete);
 
-/// Why a repository or an artifact was not shown, described, copied or deleted.
+/// A failure to show, describe, copy or delete a repository or an artifact.
 #[derive(Debug, thiserror::Error)]
 pub enum ShelfError {
     /// There is no such repository.
@@ -49,16 +49,16 @@ pub enum ShelfError {
     /// The artifact has no such tag.
     #[error("this artifact has no such tag")]
     UnknownTag,
-    /// The tag is there.
+    /// The tag already exists.
     #[error("the tag {0} already exists")]
     TagExists(protocol::Tag),
-    /// What speaks about another artifact has no place of its own.
+    /// The artifact is an accessory of another, and can't stand alone.
     #[error("this artifact is an accessory of another artifact: copy that artifact instead")]
     Accessory,
     /// An index needs it.
     #[error("the index {0} names this artifact: delete that first")]
     Needed(Digest),
-    /// It is what another registry says.
+    /// The project is a proxy cache, and read-only.
     #[error(
         "this project is a proxy cache of other registries: you can't push, copy or tag in it. Use a regular project"
     )]
@@ -75,32 +75,32 @@ pub enum ShelfError {
         /// Its length.
         found: usize,
     },
-    /// More than is looked through for one answer.
+    /// More items than one request may scan.
     #[error("the request would search more than {most} {what}: narrow it down")]
     TooMany {
-        /// What.
+        /// The kind of item.
         what: &'static str,
-        /// The bound.
+        /// The limit.
         most: usize,
     },
-    /// Tags of the project are written elsewhere.
+    /// The project's tags are written at another site.
     #[error("tags of this project can only be written at {0}: use that site")]
     NotHome(String),
-    /// A manifest was not taken.
+    /// A manifest was rejected.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
-    /// A label.
+    /// A label error.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
-    /// The permit proves something else: a mistake of ours.
+    /// The permit is for another operation: a bug in the node.
     #[error("the permit does not cover {0} here")]
     Unproven(Permission),
-    /// Not the client's fault.
+    /// An internal error.
     #[error(transparent)]
     Fault(#[from] InternalFault),
 }
 
-/// Whether a permit proves what is about to be done.
+/// Checks that a permit covers an operation.
 pub(super) fn proven(
     permit: &ProjectPermit,
     permission: Permission,
@@ -109,26 +109,26 @@ pub(super) fn proven(
     if permit.covers(permission, repository) { Ok(()) } else { Err(ShelfError::Unproven(permission)) }
 }
 
-/// Which repositories are asked for, and in what order.
+/// The filters, order and paging of a repository list.
 #[derive(Clone, Debug)]
 pub struct RepositoryQuery {
-    /// What the name contains.
+    /// A substring of the name.
     pub contains: String,
-    /// What else is wanted of the name.
+    /// A further filter on the name.
     pub wanted: Option<Arc<dyn RepositoryFilter>>,
-    /// A blob they have.
+    /// A blob that the repositories must have.
     pub blob: Option<Digest>,
-    /// Their order.
+    /// The sort key.
     pub by: RepositoryKey,
-    /// The greatest first.
+    /// Whether to sort in descending order.
     pub descending: bool,
-    /// From 1.
+    /// The page number, from 1.
     pub page: u64,
-    /// Most items.
+    /// The page size.
     pub size: usize,
 }
 
-/// What a name has to be, and what may be seen.
+/// A name filter combined with the caller's visibility.
 #[derive(Debug)]
 struct SeenAndWanted {
     seen: VisibleRepositories,
@@ -156,7 +156,7 @@ impl RepositoryFilter for Holding {
 }
 
 impl RepositoryQuery {
-    /// Whether an index has them as they are asked for.
+    /// The index order that serves this query, if there is one.
     fn indexed(&self) -> Option<RepositoryOrder> {
         if !self.contains.is_empty() || self.wanted.is_some() || self.blob.is_some() {
             return None;
@@ -169,13 +169,13 @@ impl RepositoryQuery {
     }
 }
 
-/// The part of a listing that a page is; pages begin at 1.
+/// Converts a page number, from 1, to a range of a listing.
 pub(super) fn part(page: u64, size: usize) -> ListingRange {
     let limit = size.clamp(1, MAX_PAGE);
     ListingRange { offset: page.saturating_sub(1).saturating_mul(limit as u64), limit }
 }
 
-/// All repositories that `read` finds and `is_wanted` takes, each with only the start of its description.
+/// Returns all repositories that `read` finds and `is_wanted` accepts, with truncated descriptions.
 pub(super) async fn survey<F: Future<Output = Result<CountedPage<RepositoryView>, InternalFault>>>(
     read: impl Fn(ListingRange) -> F,
     is_wanted: impl Fn(&RepositoryView) -> bool,
@@ -186,7 +186,7 @@ pub(super) async fn survey<F: Future<Output = Result<CountedPage<RepositoryView>
         if total > MAX_LOOKED as u64 {
             return Err(ShelfError::TooMany { what: "repositories", most: MAX_LOOKED });
         }
-        // A repository that is made meanwhile moves others into the next part.
+        // A repository that is created meanwhile shifts others into the next range.
         for view in items.into_iter().filter(|view| is_wanted(view) && names.insert(view.name.clone())) {
             let start = view.description[..view.description.floor_char_boundary(DESCRIPTION_START)].to_owned();
             found.push(RepositoryView { description: start, ..view });
@@ -218,7 +218,7 @@ impl Registry {
         self.with_cached(name, found).ok_or(ShelfError::UnknownRepository)
     }
 
-    /// A page of the repositories that may be seen, of one project or of all.
+    /// Returns a page of the visible repositories, of one project or of all.
     pub async fn repositories(
         &self,
         sight: &Sight,
@@ -229,8 +229,8 @@ impl Registry {
         self.some_repositories(sight, project, asked, slice).await
     }
 
-    /// As [`Registry::repositories`], but all pages: for a choice by more than names. Descriptions are cut, so pass
-    /// those that are shown to [`Registry::with_whole_descriptions`].
+    /// Like [`Registry::repositories`], but returns all pages, for filters on more than names. Descriptions are
+    /// truncated, so pass the repositories that are shown to [`Registry::with_whole_descriptions`].
     ///
     /// # Errors
     /// [`ShelfError::TooMany`].
@@ -288,7 +288,7 @@ impl Registry {
         if let Some(order) = asked.indexed().filter(|_| is_one_list) {
             return Ok(self.store.meta().shown_repositories(project, order, slice).await?);
         }
-        // Where whole projects are seen, their names alone decide.
+        // If whole projects are visible, their names alone decide.
         let wanted: Option<Arc<dyn RepositoryFilter>> = match (is_parted, asked.wanted) {
             (false, wanted) => wanted,
             (true, wanted) => Some(Arc::new(SeenAndWanted { seen, wanted })),
@@ -298,7 +298,7 @@ impl Registry {
         Ok(self.store.meta().find_repositories(find).await?)
     }
 
-    /// How many repositories a project has. Who knows of it by some of them alone is told of those.
+    /// Counts a project's repositories. For a caller who sees only some of them, counts those.
     pub(super) async fn count_repositories(&self, sight: &Sight, project: &ProjectEntry) -> Result<u64, InternalFault> {
         if self.directory.read(|book| sight.sees_whole(book, project)) {
             return Ok(self.store.meta().project_totals(&project.name).await?.repositories);
@@ -315,12 +315,12 @@ impl Registry {
         Ok(self.repositories(sight, Some(&project.name), asked).await?.total)
     }
 
-    /// What a project has, in figures.
+    /// Returns a project's totals.
     pub async fn project_totals(&self, permit: &ProjectPermit) -> Result<ProjectTotals, InternalFault> {
         Ok(self.store.meta().project_totals(permit.name()).await?)
     }
 
-    /// Says of a repository what people say of it.
+    /// Sets a repository's description.
     ///
     /// # Errors
     /// [`ShelfError::UnknownRepository`], [`ShelfError::TooLong`].
@@ -340,10 +340,11 @@ impl Registry {
         if there { Ok(()) } else { Err(ShelfError::UnknownRepository) }
     }
 
-    /// Deletes a repository with all that is in it.
+    /// Deletes a repository with all its content.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownRepository`], [`ShelfError::NotHome`]; those of [`Registry::delete_artifact`] for what is cached.
+    /// [`ShelfError::UnknownRepository`], [`ShelfError::NotHome`]; those of [`Registry::delete_artifact`] for cached
+    /// content.
     pub async fn delete_repository(
         &self,
         permit: &ProjectPermit,
@@ -362,7 +363,7 @@ impl Registry {
             }
             deleted
         };
-        // It goes on when the client hangs up meanwhile.
+        // This continues if the client disconnects.
         match self
             .scope
             .run("delete a repository", work)

@@ -1,4 +1,4 @@
-//! How much there is, of what one may see.
+//! Totals of the content that a caller may see.
 
 use super::{InternalFault, Registry};
 use crate::policy::{Sight, SystemPermit};
@@ -8,20 +8,20 @@ use ground::workers::breathe;
 /// Numbers of projects and repositories, and of bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Statistics {
-    /// Projects anyone may see.
+    /// Public projects.
     pub public_projects: u64,
     /// Their repositories.
     pub public_repositories: u64,
-    /// The others one may see.
+    /// Private projects that the caller may see.
     pub private_projects: u64,
     /// Their repositories.
     pub private_repositories: u64,
-    /// Bytes of all blobs, each once: for those who see everything.
+    /// Bytes of all distinct blobs. Only for callers who see everything.
     pub bytes: u64,
 }
 
 impl Registry {
-    /// The numbers of what may be seen.
+    /// Returns the totals of the visible content.
     pub async fn statistics(&self, sight: &Sight) -> Result<Statistics, InternalFault> {
         let mut found = Statistics::default();
         for project in self.seen_projects(sight, |_, _| true) {
@@ -39,13 +39,13 @@ impl Registry {
         Ok(found)
     }
 
-    /// What anyone may know of this node's condition: whether there is no room for uploads, and whether the audit log
-    /// can't be written.
+    /// Returns the node's public condition: whether it lacks space for uploads, and whether the audit log can't be
+    /// written.
     pub fn condition(&self) -> (bool, bool) {
         (self.upkeep.is_refusing_uploads(), self.upkeep.audit().is_failing())
     }
 
-    /// The disk.
+    /// Returns the disk status.
     pub async fn volumes(&self, _permit: &SystemPermit) -> Result<DiskStatus, InternalFault> {
         Ok(self.upkeep.status().await?.disk)
     }

@@ -1,4 +1,4 @@
-//! Why content did not come, in words for anybody who may pull it. The full errors name hosts, sites and files, which
+//! Summaries of fetch errors that are safe for anybody who may pull. The full errors name hosts, sites and files, which
 //! need further rights, so they go to the log.
 
 use super::{BlobError, ManifestError};
@@ -28,7 +28,7 @@ impl BlobError {
 }
 
 impl ManifestError {
-    /// For an error of a read.
+    /// Summarizes the error of a read.
     pub(super) fn summary(&self) -> String {
         if let Self::Fetch(error) = self {
             of_fetch(error)

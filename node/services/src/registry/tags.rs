@@ -11,10 +11,10 @@ use crate::policy::{CatalogPermit, DeleteRight, Permit, PullRight, VisibleReposi
 use ground::workers::breathe;
 use storage::meta::{DeletedTag, Listing};
 
-/// Names read in one go while a page of the catalog fills.
+/// Names read at once while a page of the catalog fills.
 const LOOKED_AT_ONCE: usize = 1000;
 
-/// Why there are no tags to list or delete.
+/// A failure to list or delete tags.
 #[derive(Debug, thiserror::Error)]
 pub enum TagError {
     /// Nothing was ever pushed to the repository.
@@ -23,13 +23,13 @@ pub enum TagError {
     /// No such tag.
     #[error("this repository has no such tag")]
     Unknown,
-    /// Tags of the project are written elsewhere.
+    /// The project's tags are written at another site.
     #[error("tags of this project can only be written at {0}: delete the tag there")]
     NotHome(String),
-    /// Another registry has them, and can't be asked.
+    /// The tags are at an upstream, which is unavailable.
     #[error(transparent)]
     Mirror(#[from] MirrorError),
-    /// Not the client's fault.
+    /// An internal error.
     #[error(transparent)]
     Fault(#[from] InternalFault),
 }

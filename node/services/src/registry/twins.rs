@@ -1,8 +1,8 @@
-//! Two projects of one name, made while sites did not hear of each other. The name means the earlier; so each site says again there
-//! what it had said in the later, and nothing that was acknowledged is lost from sight.
+//! Merges duplicate projects: two of one name, created while sites were disconnected. The earlier wins the name, and
+//! each site replays into it the records it wrote in the later, so that no acknowledged write disappears.
 //!
-//! That must show nothing to people who could not see it. Where it would, it waits for the word of an administrator of the system
-//! ([`Registry::merge_project`]). State: which of them this site is done with, in a setting.
+//! A merge must not reveal content to users who could not see it. If it would, it waits for the approval of a system
+//! administrator ([`Registry::merge_project`]). State: the duplicates that this site has finished, in a setting.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
@@ -27,25 +27,25 @@ use crate::policy::AdminPermit;
 use storage::Store;
 use storage::meta::{Act, ActorOrigin, BringOver, MetaError, RecordAt};
 
-/// Where it is kept which are done.
+/// The setting that lists the finished duplicates.
 const DONE: &str = "twins";
 
-/// Most that are remembered; the oldest are looked at again, which changes nothing.
+/// Most finished duplicates that are remembered; older ones are checked again, which changes nothing.
 const MOST: usize = 10_000;
 
-/// Between two looks.
+/// The interval between checks.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// Records looked at in one go.
+/// Records read at once.
 const PAGE: usize = 256;
 
-/// The permission to see what is in a project.
+/// The permission to see a project's content.
 const PULL: &str = "repository:pull";
 
-/// A later project, and the one its name means.
+/// A later project, and the one that won its name.
 type Pair = (ScopeId, ScopeId);
 
-/// See the module.
+/// The worker that merges duplicate projects.
 #[derive(Debug)]
 pub struct TwinProjects {
     store: Arc<Store>,
@@ -53,12 +53,12 @@ pub struct TwinProjects {
     site: Arc<Site>,
     secret: NodeSecret,
     clock: Arc<dyn Clock>,
-    /// What waits, why, and what ends it.
+    /// For each blocked merge, the reason and the remedy.
     waits: Mutex<BTreeMap<ProjectName, String>>,
 }
 
 impl TwinProjects {
-    /// Nothing was looked at yet.
+    /// Creates the worker. Nothing is checked yet.
     #[must_use]
     pub fn new(
         store: Arc<Store>,
@@ -70,11 +70,11 @@ impl TwinProjects {
         Arc::new(Self { store, directory, site, secret, clock, waits: Mutex::default() })
     }
 
-    /// Sees to them as long as it is polled.
+    /// Merges duplicates for as long as it is polled.
     pub async fn follow(self: Arc<Self>) {
         let mut seen: Option<(_, Arc<MeshTrust>)> = None;
         loop {
-            // What is said of projects and their people changes the book; what this site may do follows from trust.
+            // Records about projects and their members change the directory; this site's rights follow from trust.
             let (last, trust) = (self.directory.read(DirectorySnapshot::last), self.store.meta().trust());
             let is_same = seen.as_ref().is_some_and(|(seen, by)| *seen == last && Arc::ptr_eq(by, &trust));
             if !is_same && self.site.member().is_some() && !self.site.is_leaving() {
@@ -89,7 +89,7 @@ impl TwinProjects {
         }
     }
 
-    /// A line for each that waits, for people.
+    /// Returns a message for each blocked merge.
     #[must_use]
     pub fn waiting(&self) -> Vec<String> {
         let waits = self.waits.lock().unwrap_or_else(PoisonError::into_inner);
@@ -123,7 +123,7 @@ impl TwinProjects {
         Ok(())
     }
 
-    /// How the project of a scope is set; `None`: nobody made one there that counts, or it was deleted.
+    /// Returns the settings of a scope's project; `None` if no valid one was created, or it was deleted.
     async fn open(&self, scope: &ScopeId) -> Result<Option<ProjectSettings>, MetaError> {
         let heads = self.store.meta().heads(&Topic::project(*scope)).await?;
         let read = |held: &StoredRecord| match Value::read(Topic::project(*scope).kind, held.value.as_deref()?) {
@@ -137,7 +137,7 @@ impl TwinProjects {
         Ok(open.next().flatten().filter(|_| is_open).cloned())
     }
 
-    /// Why this site can't write to a project.
+    /// Returns the reason why this site can't write to a project, if any.
     fn shut(&self, project: &ProjectEntry) -> Option<String> {
         let meta = self.store.meta();
         let (trust, grant) = (meta.trust(), meta.membership().grant);
@@ -158,7 +158,7 @@ impl TwinProjects {
         }
     }
 
-    /// Whether this site wrote anything there.
+    /// Whether this site wrote any record in a scope.
     async fn has_said(&self, scope: &ScopeId) -> Result<bool, MetaError> {
         let (meta, me) = (self.store.meta(), self.secret.key());
         let mut after = RecordAt { scope: *scope, time: HybridTime::default(), id: RecordId([0; 32]) };
@@ -180,7 +180,7 @@ impl TwinProjects {
         }
     }
 
-    /// Says again what this site had said; others do so for themselves.
+    /// Replays this site's records; other sites replay their own.
     async fn repeat(&self, scope: &ScopeId, meant: &ProjectEntry) -> Result<(), MetaError> {
         let (meta, me) = (self.store.meta(), self.secret.key());
         let mut after = RecordAt { scope: *scope, time: HybridTime::default(), id: RecordId([0; 32]) };
@@ -197,7 +197,7 @@ impl TwinProjects {
             if !said.is_empty() {
                 meta.take_in(said, self.store.due()).await?;
             }
-            // Also of what was said before a crash.
+            // Including records that were replayed before a crash.
             for (repository, digest) in own.iter().filter_map(|held| manifest_of(held)) {
                 let (from, due) = (*scope, self.store.due());
                 let act = Act {
@@ -229,15 +229,15 @@ impl TwinProjects {
     }
 }
 
-/// The manifest a record speaks about.
+/// The manifest that a record is about.
 fn manifest_of(held: &StoredRecord) -> Option<(RepositoryName, Digest)> {
     let topic = Topic::of(&held.record).filter(|topic| topic.kind == RecordKind::MANIFEST)?;
     topic.key.as_manifest()
 }
 
 impl Registry {
-    /// Has everything that was pushed to other projects of this name shown in the one it means, whoever sees it then; or, when
-    /// not `merges`, nothing more of it.
+    /// Approves merging all content of other projects of this name into the one that won it, whoever can see it then.
+    /// With `merges` false, withdraws the approval for further content.
     pub async fn merge_project(
         &self,
         permit: &AdminPermit,
@@ -256,13 +256,13 @@ impl Registry {
     }
 }
 
-/// Whether an administrator said that all projects of its name are one.
+/// Whether an administrator approved merging all projects of its name.
 pub(super) fn is_merged(project: &ProjectEntry) -> bool {
     project.settings.metadata.get(MERGE).is_some_and(|merge| merge == "true")
 }
 
-/// Why the images of the later project may not be shown in the earlier without anybody's word; `None`: everybody who sees them
-/// there could see them.
+/// Returns the reason why the later project's images need approval to appear in the earlier; `None`: everybody who
+/// would see them there could already see them.
 fn withheld(
     book: &DirectorySnapshot,
     meant: &ProjectEntry,
@@ -290,7 +290,7 @@ fn withheld(
         .then_some("the earlier project has members or robots that could not see the later one")
 }
 
-/// Whether a project has members other than those, and than who administers the system, or robots of its own.
+/// Whether a project has robots of its own, or members other than the expected ones and system administrators.
 pub(super) fn has_others(book: &DirectorySnapshot, scope: &ScopeId, expected: impl Fn(Entity) -> bool) -> bool {
     let administers = |entity| match entity {
         Entity::User(id) => book.user_by_id(id).is_some_and(|user| user.is.administrator),

@@ -1,6 +1,7 @@
-//! A deleted project: restoring it, and discarding its unseen pushes.
+//! Restores a deleted project, or discards its unseen pushes.
 //!
-//! The store puts back what was on hold when the project opens. The rest is looked for on the disk and in the trash.
+//! The store restores content under a delete hold when the project reopens. The rest is searched for on the disk and in
+//! the trash.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,8 +22,8 @@ use storage::meta::{Act, MetaError, PublishManifest, RecordAt};
 const PAGE: usize = 256;
 
 impl Registry {
-    /// Restores a deleted project: the one with this ID, or else the last of this name. Of a project that is open, restores
-    /// what an interrupted attempt left.
+    /// Restores a deleted project: the one with this ID, or else the last of this name. For an open project, restores
+    /// the content that an interrupted attempt left out.
     ///
     /// # Errors
     /// [`DirectoryError::Exists`] if the name is taken; [`DirectoryError`].
@@ -53,13 +54,14 @@ impl Registry {
         let scope = self.store.meta().scope(name).await?.ok_or(DirectoryError::Contended)?;
         let this = self.clone();
         let work = async move { Box::pin(this.restore_content(scope, &act)).await };
-        // It goes on when the client hangs up meanwhile.
+        // This continues if the client disconnects.
         let back = self.scope.run("restore a project", work).await.map_err(InternalFault::from).and_then(|back| back);
         let (back, found_any) = back.map_err(|fault| MetaError::Engine(fault.to_string()))?;
         taken.filter(|_| !found_any).map_or(Ok(back), Err)
     }
 
-    /// Counts the live manifests of a project, and restores the missing ones from the disk; whether it found any there.
+    /// Counts the live manifests of a project, and restores the missing ones from the disk. Also returns whether it
+    /// found any there.
     async fn restore_content(&self, scope: ScopeId, act: &Act) -> Result<(Undeleted, bool), InternalFault> {
         let (meta, mut back, mut found_any) = (self.store.meta(), Undeleted::default(), false);
         let in_mesh = self.holds_deletes();
@@ -166,7 +168,7 @@ pub(super) fn start_of(scope: ScopeId) -> RecordAt {
     RecordAt { scope, time: HybridTime::default(), id: RecordId([0; 32]) }
 }
 
-/// What a record says, if it is the push of a manifest.
+/// Decodes a record if it is the push of a manifest.
 pub(super) fn push_of(stored: &StoredRecord) -> Option<(RepositoryName, Digest, ManifestValue)> {
     let body = stored.record.body().filter(|body| body.kind == RecordKind::MANIFEST)?;
     let Ok(Value::Pushed(pushed)) = Value::read(body.kind, stored.value.as_deref()?) else { return None };

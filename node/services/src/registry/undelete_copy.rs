@@ -24,7 +24,7 @@ struct Namesakes<'a> {
     act: Act,
 }
 
-/// What is copied.
+/// The plan of a copy.
 struct Rescue {
     image: Digest,
     tag: Option<Tag>,
@@ -38,7 +38,7 @@ impl Registry {
     /// and the referrers that this site stores. An existing tag is not overwritten.
     ///
     /// # Errors
-    /// [`RecordsError`]. See [`CopyError`] for what is copied then.
+    /// [`RecordsError`]. See [`CopyError`] for the state after a failure.
     pub async fn undelete_from(
         &self,
         permit: &AdminPermit,

@@ -1,12 +1,12 @@
-//! What builds leave behind: manifests that nothing names any more, deleted when they are old enough.
+//! Deletes manifests that nothing references any more, once they are old enough.
 //!
-//! They are deleted by records, so it is enough that one site does it. Whether nothing names one is decided again in
-//! the transaction that deletes it. A manifest that never had a tag may be a part of an index that is still being
-//! pushed: it waits for that as long as a blob does.
+//! Deletes are records, so one site is enough. The deleting transaction checks again that nothing references the
+//! manifest. A manifest that never had a tag may be part of an index that is still being pushed, so it gets the same
+//! grace period as a blob.
 //!
-//! In a mesh such a delete loses to a tag that another site set meanwhile. So signatures and other attachments of the
-//! deleted image stay for the period of a hold. An image that a site still serves in place of its tag's newest version
-//! stays.
+//! In a mesh such a delete loses to a tag that another site set concurrently. So signatures and other attachments of
+//! the deleted image stay for the period of a hold. An image that a site still serves in place of its tag's newest
+//! version stays.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,38 +22,38 @@ use storage::meta::{Act, LinkOf, Page};
 /// Names and manifests read at once.
 const PAGE: usize = 256;
 
-/// Versions of a tag that are asked when it moved on from a manifest.
+/// Most versions of a tag that are read to find when it left a manifest.
 const HISTORY: usize = 1000;
 
-/// Which untagged manifests go.
+/// Selects the untagged manifests to delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UntaggedFilter {
-    /// Those that were pushed, and had their last tag, at least so long ago.
+    /// The minimum time since a manifest was pushed and since it last had a tag.
     pub older_than: Duration,
-    /// Those of this project alone.
+    /// Limits deletion to this project.
     pub project: Option<ProjectName>,
 }
 
-/// What goes along with what was deleted: pushed no later than this.
+/// Manifests to delete along with deleted ones, each if it was pushed no later than its time.
 type Along = BTreeMap<Digest, Timestamp>;
 
-/// What became of an image that has signatures or other attachments.
+/// The state of an image that has signatures or other attachments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SubjectFate {
     /// The repository never had it: signatures may be kept apart from their images.
     Unknown,
-    /// It is there, or may come back.
+    /// It exists, or may be restored.
     MayBeUsed,
     /// It was deleted long enough ago.
     Gone,
 }
 
 impl Registry {
-    /// Deletes what `untagged` means; gives back how many manifests. A dry run counts those that go first, not what only
-    /// they name.
+    /// Deletes the manifests that `untagged` selects, and returns their number. A dry run counts only the first round,
+    /// not manifests that only those reference.
     ///
     /// # Errors
-    /// [`InternalFault`]; what was deleted so far is.
+    /// [`InternalFault`]; earlier deletes remain in effect.
     pub(super) async fn delete_untagged(
         &self,
         untagged: &UntaggedFilter,
@@ -135,7 +135,7 @@ impl Registry {
                     break;
                 }
             }
-            // What only the deleted ones named is untagged from then on.
+            // Manifests that only the deleted ones referenced are now untagged.
             if deleted == before || dry_run || stop() {
                 return Ok(deleted);
             }
@@ -164,7 +164,7 @@ impl Registry {
         Ok(self.fate_of(repository, &subject, Duration::ZERO, late).await? == SubjectFate::MayBeUsed)
     }
 
-    /// Removes the tags that attach something to images that are gone; gives back the manifests that have no tag left.
+    /// Removes the attachment tags of images that are gone, and returns the manifests that have no tag left.
     async fn detach_orphans(
         &self,
         repository: &RepositoryName,
@@ -191,7 +191,7 @@ impl Registry {
         }
     }
 
-    /// What became of an image that something is attached to. It is gone no sooner than `wait` after its delete.
+    /// Returns the state of an attachment's subject. It counts as gone no sooner than `wait` after its delete.
     async fn fate_of(
         &self,
         repository: &RepositoryName,
@@ -215,7 +215,7 @@ impl Registry {
         Ok(if is_gone { SubjectFate::Gone } else { SubjectFate::MayBeUsed })
     }
 
-    /// When tags last moved on from what they named, or were deleted.
+    /// Returns, for each manifest, the last time that a tag moved away from it or was deleted.
     async fn left_by_tags(&self, repository: &RepositoryName) -> Result<BTreeMap<Digest, Timestamp>, InternalFault> {
         let mut left: BTreeMap<Digest, Timestamp> = BTreeMap::new();
         let mut after = None;
@@ -239,7 +239,7 @@ impl Registry {
         }
     }
 
-    /// Deletes a manifest, if nothing names it still; then its parts go along, and on a single node its attachments.
+    /// Deletes a manifest if it is still unreferenced. Its children follow, and on a single node its attachments.
     async fn delete_one(
         &self,
         repository: &RepositoryName,

@@ -1,6 +1,6 @@
-//! Pushing blobs: sessions, mounts, the commit.
+//! Blob uploads: sessions, mounts and the commit.
 //!
-//! A session belongs to the principal and the repository it was begun for; to anyone else it does not exist.
+//! A session belongs to the principal and the repository it was started for; to anyone else it does not exist.
 
 use std::sync::Arc;
 
@@ -14,35 +14,35 @@ use storage::meta::MountBlob;
 use storage::store::StoreError;
 use storage::uploads::{self as staging, NewUpload, SessionInfo, UploadId, Writer};
 
-/// Why an upload did not go on.
+/// The failure of an upload.
 #[derive(Debug, thiserror::Error)]
 pub enum UploadError {
-    /// The project is not there, and a push does not make it.
+    /// The project does not exist, and a push does not create it.
     #[error("the project does not exist, and this node does not create projects on push: create it first")]
     NoProject,
-    /// A chunk starts elsewhere than where the session is.
+    /// A chunk does not start at the session's offset.
     #[error("this upload session continues at byte {offset}: send from there")]
     OutOfOrder {
-        /// Where the session is.
+        /// The session's offset.
         offset: u64,
-        /// Its id, so that the answer can say where to go on.
+        /// The session's id, so that the response can say where to resume.
         id: UploadId,
     },
-    /// A chunk's length differs from what its `Content-Range` says.
+    /// A chunk's length differs from its `Content-Range`.
     #[error("Content-Range says {claimed} bytes and the body has {actual}")]
     WrongLength {
-        /// What the header said.
+        /// The length in the header.
         claimed: u64,
-        /// What came.
+        /// The length received.
         actual: u64,
     },
     /// A policy keeps the repository out of this site's region.
     #[error(transparent)]
     Forbidden(#[from] Box<ResidencyRefusal>),
-    /// The staging area.
+    /// An error of the staging area.
     #[error(transparent)]
     Staging(#[from] staging::StagingError),
-    /// Not the client's fault.
+    /// An internal error.
     #[error(transparent)]
     Fault(#[from] InternalFault),
 }
@@ -63,7 +63,7 @@ pub struct ReceivedBlob {
     pub digest: Digest,
 }
 
-/// What came of a mount.
+/// The result of a mount.
 #[derive(Debug)]
 pub enum MountOutcome {
     /// The blob is part of the repository.
@@ -108,7 +108,7 @@ impl Registry {
         }
     }
 
-    /// How far a session has come.
+    /// Returns the progress of a session.
     ///
     /// # Errors
     /// [`UploadError::Staging`] with `Unknown` also for a session of someone else or of another repository.
@@ -121,7 +121,7 @@ impl Registry {
     /// # Errors
     /// As [`Registry::upload`]; `Busy` while another request writes to it.
     pub async fn open_upload(&self, permit: &Permit<PushRight>, id: &UploadId) -> Result<Writer, UploadError> {
-        // Whose it is comes first: one who may not know of it is not told that it is busy.
+        // Check ownership first, so that other callers do not learn that the session is busy.
         self.upload(permit, id).await?;
         self.fetch.check_region(permit.repository())?;
         Ok(self.store.uploads().open(id).await?)
@@ -135,7 +135,7 @@ impl Registry {
         }
     }
 
-    /// Gives a session up.
+    /// Cancels a session.
     ///
     /// # Errors
     /// As [`Registry::open_upload`].
@@ -144,11 +144,11 @@ impl Registry {
         Ok(self.store.uploads().cancel(id).await?)
     }
 
-    /// Ends a session: the blob is part of the repository and durable when this returns. The work goes on when the
-    /// client hangs up meanwhile: half a commit helps nobody.
+    /// Commits a session: the blob is part of the repository and durable when this returns. The work continues if the
+    /// client disconnects, to avoid a partial commit.
     ///
     /// # Errors
-    /// [`UploadError`]; on a wrong digest the session stays as it was.
+    /// [`UploadError`]; on a wrong digest the session is unchanged.
     pub async fn finish_upload(
         &self,
         permit: &Permit<PushRight>,
@@ -168,8 +168,8 @@ impl Registry {
         }
     }
 
-    /// Makes a blob of another repository part of this one. Whatever the reason it can't be done, the answer is a new
-    /// session: it tells nothing about `from`.
+    /// Mounts a blob from another repository. Any failure to mount yields a new session, which reveals nothing about
+    /// `from`.
     ///
     /// # Errors
     /// [`UploadError`], as for a new session.
@@ -205,8 +205,8 @@ impl Registry {
         Ok(MountOutcome::Upload(self.store.uploads().begin(Self::begin(permit, digest.algorithm())).await?))
     }
 
-    /// A source for a mount that names none. It reads all holders of the blob, so call it as a survey. With a limit, the
-    /// answer would tell how many hidden repositories sort before the caller's.
+    /// Finds a source for a mount that names none. It reads all holders of the blob, so call it as a survey. With a
+    /// limit, the result would reveal how many hidden repositories sort before the caller's.
     pub async fn find_mount_source(
         &self,
         gate: &Gate,
@@ -221,7 +221,7 @@ impl Registry {
         Ok(None)
     }
 
-    /// A permit to read the blob where it is. A token's scopes bound it as they bound a pull.
+    /// Returns a permit to read the blob in its source repository. A token's scopes limit it as they limit a pull.
     async fn mount_source(
         &self,
         gate: &Gate,

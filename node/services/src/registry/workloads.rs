@@ -1,5 +1,5 @@
-//! The keys of the issuers of workloads, and the test of a token. Authorities fetch keys in the background, and records
-//! carry them to the other sites. State: when each issuer was last asked, and why that failed.
+//! The keys of workload token issuers, and the test of a token. Authorities fetch keys in the background, and records
+//! carry them to the other sites. State: the time and error of each issuer's last fetch.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{MutexGuard, PoisonError};
@@ -17,7 +17,7 @@ use crate::auth::{UnknownIssuerKeys, full_name, workload};
 use crate::directory::{DirectoryDraft, DirectoryError};
 use crate::policy::AdminPermit;
 
-/// How often the keys of an issuer are fetched.
+/// The interval between fetches of an issuer's keys.
 const EVERY: Duration = Duration::from_secs(300);
 /// The least time between two fetches for unknown keys, which anybody can cause; and the pause after a failure.
 const AGAIN: Duration = Duration::from_secs(60);
@@ -27,7 +27,7 @@ type KeyOrigin = (String, String);
 
 #[derive(Clone, Debug, Default)]
 struct LastFetch {
-    /// In monotonic time, as is the next.
+    /// The time of the fetch. This and the next field are monotonic times.
     at: Duration,
     for_unknown_key: Option<Duration>,
     failure: Option<String>,
@@ -35,7 +35,7 @@ struct LastFetch {
     trusts: Vec<u32>,
 }
 
-/// See the module.
+/// The last key fetch of each issuer.
 #[derive(Debug, Default)]
 pub(super) struct KeyFetches(Mutex<HashMap<KeyOrigin, LastFetch>>);
 
@@ -102,7 +102,7 @@ impl Registry {
             .change(&self.directory.own_act("issuer keys"), store)
             .await
             .map_err(|error| error.to_string())?;
-        // Discovery overlooks a final slash, but the issuer of a token is compared exactly.
+        // Discovery ignores a final slash, but the issuer of a token is compared exactly.
         if discovery.issuer != origin.0 {
             return Err(format!(
                 "the issuer calls itself {:?}: use exactly that, or its tokens are refused",
@@ -112,15 +112,15 @@ impl Registry {
         Ok(())
     }
 
-    /// Why this site's last fetch of a trust's keys failed, if it did.
+    /// The error of this site's last fetch of a trust's keys, if it failed.
     pub(super) fn key_fetch_failure(&self, trust: &WorkloadTrust) -> Option<String> {
         self.key_fetches.all().get(&origin_of(trust)?)?.failure.clone()
     }
 
-    /// What each trust says to a token. Those of other issuers are listed only if none is of the token's.
+    /// Evaluates a token against each trust. Trusts of other issuers are listed only if none has the token's issuer.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] for a text that is no token.
+    /// [`DirectoryError::Invalid`] for a text that is not a token.
     pub fn test_workload(&self, _: &AdminPermit, token: &str) -> Result<WorkloadTest, DirectoryError> {
         let token = Jwt::parse(token.trim()).map_err(|why| invalid(format!("the token can't be read: {why}")))?;
         self.directory.read(|book| {

@@ -26,7 +26,7 @@ pub(super) struct Signed {
     pub(super) critical: Vec<String>,
     pub(super) expiry: Option<Timestamp>,
     pub(super) payload: Vec<u8>,
-    /// What the signature covers: all of the above.
+    /// The signed bytes, which cover all of the above.
     pub(super) message: Vec<u8>,
     pub(super) signature: Vec<u8>,
     /// From the signer's certificate to the root.

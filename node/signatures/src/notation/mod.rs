@@ -1,6 +1,6 @@
 //! Signatures of the Notary Project, by its signature specification and the strict level of its trust policy.
 //!
-//! Timestamp countersignatures are not used, so a signature counts until its certificates end.
+//! Timestamp countersignatures are not used, so a signature is valid until its certificates expire.
 
 mod envelope;
 mod store;

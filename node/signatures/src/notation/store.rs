@@ -116,7 +116,7 @@ impl TrustStore {
         Ok(leaf)
     }
 
-    /// Checks that no certificate is revoked or outside its dates, and returns when the first of them ends.
+    /// Checks that no certificate is revoked or outside its validity period, and returns the earliest expiry.
     pub(super) fn check_standing(&self, chain: &[Certificate], now: Timestamp) -> Result<Timestamp, Rejection> {
         if let Some(revoked) = chain.iter().find(|certificate| self.lists.iter().any(|list| list.names(certificate))) {
             return Err(RejectionKind::Revoked.because(format!("the certificate of {} is revoked", revoked.subject())));

@@ -1,4 +1,4 @@
-//! The subject that a trust entry asks of a certificate, as in `trustedIdentities` of notation's trust policy.
+//! The certificate subject that a trust entry requires, as in `trustedIdentities` of notation's trust policy.
 
 use std::fmt;
 
@@ -27,10 +27,10 @@ const ATTRIBUTES: [(&str, ObjectIdentifier); 14] = [
     ("E", rfc3280::EMAIL_ADDRESS),
     ("EMAILADDRESS", rfc3280::EMAIL_ADDRESS),
 ];
-/// So many of the first attributes must be given.
+/// The number of leading attributes that are required.
 const REQUIRED: usize = 3;
 
-/// Attributes that a certificate's subject must have, in any order and among others. `*` asks for none.
+/// Attributes that a certificate's subject must have, in any order and among others. `*` requires none.
 #[derive(Debug)]
 pub(super) struct Subject {
     text: String,
@@ -64,7 +64,7 @@ impl Subject {
         }
     }
 
-    /// Each attribute that is asked for must stand in `name` once, with exactly that value.
+    /// Whether each required attribute occurs in `name` once, with exactly that value.
     pub(super) fn matches(&self, name: &Name) -> bool {
         self.attributes.iter().all(|(oid, wanted)| {
             let mut found = name.0.iter().flat_map(|part| part.0.iter()).filter(|attribute| attribute.oid == *oid);
@@ -88,7 +88,7 @@ fn text_of(attribute: &AttributeTypeAndValue) -> Option<String> {
     String::from_utf8(bytes.to_vec()).ok().filter(|_| is_text)
 }
 
-/// Splits at the commas that no backslash protects.
+/// Splits at unescaped commas.
 fn split(text: &str) -> impl Iterator<Item = &str> {
     let mut escaped = false;
     text.split(move |c| {

@@ -1,4 +1,4 @@
-//! What each recorded signature is worth to each signer.
+//! The expected result of each recorded signature for each signer.
 
 use std::fs;
 
@@ -28,7 +28,7 @@ pub(crate) fn shop() -> Signer {
     x509("notation-root.pem", SHOP)
 }
 
-/// Each envelope that counts, its signer, and its predicate type if it is an attestation.
+/// Each valid envelope, its signer, and its predicate type if it is an attestation.
 pub(crate) fn valid() -> Vec<(&'static str, Signer, Option<&'static str>)> {
     let vuln = Some(VULN_PREDICATE);
     vec![
@@ -67,7 +67,7 @@ pub(crate) fn valid() -> Vec<(&'static str, Signer, Option<&'static str>)> {
     ]
 }
 
-/// Each envelope that does not count for a signer, why, and some words of the reason.
+/// Each envelope that is invalid for a signer, the kind of rejection, and a part of its text.
 pub(crate) fn invalid() -> Vec<(&'static str, Signer, RejectionKind, &'static str)> {
     let revoking = |list| x509(&format!("notation-root.pem notation-{list}.crl"), SHOP);
     vec![

@@ -1,4 +1,4 @@
-//! Recorded layers and the signers they are judged by.
+//! Recorded layers and the signers they are verified against.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -26,7 +26,7 @@ pub(crate) fn file(name: &str) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// When the signatures were made.
+/// The time at which the signatures were made.
 pub(crate) fn made() -> Timestamp {
     Timestamp(file("time").trim().parse::<u64>().unwrap() * 1000)
 }

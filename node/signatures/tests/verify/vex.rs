@@ -1,4 +1,4 @@
-//! What OpenVEX documents dismiss.
+//! Tests of the dismissals in OpenVEX documents.
 
 use node_signatures::{Claim, is_vex_predicate, vex_dismissals};
 use protocol::Digest;

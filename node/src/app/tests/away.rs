@@ -1,4 +1,4 @@
-//! Sites that are away, cut off or taken out: what they and the others say of it.
+//! The status that sites report when one is away, cut off or removed.
 
 use super::grants::{Calendar, Running, act, eventually};
 use crate::app::part::is_to_take_part;
@@ -13,7 +13,7 @@ async fn a_site_that_stopped_is_missed_and_one_that_was_taken_out_says_so() {
     for site in ["shop", "van"] {
         first.sees(site).await;
     }
-    // Only who joined takes the usual port, and only at the first everybody logs in.
+    // Only a site that joined uses the default port, and only the first site accepts all log-ins.
     for (site, joined) in [(&first, false), (&shop, true)] {
         assert_eq!(is_to_take_part(&site.node.store).await.unwrap(), joined);
         assert_eq!(site.node.site.takes_all_log_ins(), !joined);

@@ -62,13 +62,13 @@ impl Original {
         });
     }
 
-    /// No manifest names the blobs, so they all go.
+    /// Collects all blobs, which no manifest references.
     fn collect_everything(&self) {
         self.clock.step(Duration::from_secs(7 * 86_400));
         assert!(self.runtime.block_on(self.ground.store.collect_garbage(GcMode::Now, || false)).unwrap().freed > 0);
     }
 
-    /// `meanwhile` happens between each snapshot and the copying, and hears the snapshot's number.
+    /// Makes a back-up. `meanwhile` runs between each snapshot and the copying, with the snapshot's number.
     fn back_up(&self, meanwhile: impl Fn(u32)) -> Result<(Vec<u8>, BackupReport), BackupError> {
         let (round, fs, mut out) = (Cell::new(0), self.disk.file_system(), Vec::new());
         let snapshot = || {

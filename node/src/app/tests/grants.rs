@@ -1,4 +1,4 @@
-//! Grants that end: whole nodes in one process, over loopback, with a calendar moved by hand.
+//! Expiry and revocation of grants: whole nodes in one process, over loopback, with a calendar moved by hand.
 
 mod ageing;
 mod levels;
@@ -22,7 +22,7 @@ use storage::meta::{Act, ActorOrigin};
 
 const DAY: u64 = 24 * 60 * 60 * 1000;
 
-/// The machine's own time, on another day.
+/// The real clock with an adjustable offset.
 #[derive(Clone, Debug)]
 pub(super) struct Calendar(RealClock, Arc<AtomicU64>);
 
@@ -50,7 +50,7 @@ impl Clock for Calendar {
     }
 }
 
-/// A site that takes part.
+/// A running site.
 pub(super) struct Running {
     dir: Scratch,
     config: Config,
@@ -63,7 +63,7 @@ fn world(calendar: &Calendar) -> World {
     World { clock: Arc::new(calendar.clone()), ..World::real() }
 }
 
-/// Where a site is to be.
+/// Returns a directory and a configuration for a site.
 pub(super) fn place() -> (Scratch, Config) {
     let dir = Scratch::new();
     let mut config = config(&dir);
@@ -123,7 +123,7 @@ impl Running {
         self.node.store.meta().membership().grant
     }
 
-    /// Has it see to its grant until it has a new one; its worker does so as well.
+    /// Triggers renewal until the site has a new grant; its worker does so as well.
     async fn gets_another_than(&self, before: RecordId) {
         eventually("a new grant", async || {
             let _ = self.node.site.see_to_grant().await;
@@ -166,7 +166,7 @@ pub(super) fn act(world: &World) -> Act {
     Act { actor: "test".into(), at: world.clock.now(), request: "r".into(), via: ActorOrigin::default() }
 }
 
-/// Waits until something holds; many times what it takes.
+/// Waits until a condition holds, with a generous timeout.
 pub(super) async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
     let waited = tokio::time::timeout(Duration::from_secs(120), async {
         while !holds().await {
@@ -196,7 +196,7 @@ async fn a_site_renews_in_time_and_one_that_lapsed_comes_back_without_a_restart(
     assert_eq!(second.grant(), renewed, "it is durable");
     second.sees(&first.node.site.name()).await;
 
-    // It was in a drawer for half a year.
+    // It was offline for half a year.
     let (dir, config, world) = second.stop().await;
     first.make_project("made-meanwhile").await;
     calendar.turn(200);
@@ -236,10 +236,10 @@ async fn a_box_whose_clock_stood_still_hears_what_was_said_meanwhile() {
     first.sees("shop").await;
     let behind = shop.node.site.shown().await.clock_behind;
     assert!((50 * 86_400 - 60..=50 * 86_400 + 60).contains(&behind), "{behind}");
-    // It says nothing of the time itself, so nobody takes it for somebody who knows.
+    // It reports no time itself, so no peer uses it as a time source.
     first.node.site.compare_clocks().await;
     assert_eq!(first.node.site.shown().await.clock_behind, 0);
-    // Somebody sets it, and a day too far: that is told, once it is certain, and nothing is turned back.
+    // Its clock is set a day too far ahead. That is reported once it is certain, and nothing is turned back.
     stopped.turn(51);
     shop.node.site.compare_clocks().await;
     shop.node.site.compare_clocks().await;
@@ -256,7 +256,7 @@ async fn another_authority_renews_when_the_first_is_gone_and_nobody_can_lessen_a
     let hub = Running::start(&calendar, Some(first.invite("hub", true).await)).await;
     let shop = Running::start(&calendar, Some(first.invite("shop", false).await)).await;
     shop.sees("hub").await;
-    // The hub gives the shop a grant of no worth that lasts for ever.
+    // The hub gives the shop an invalid grant that never expires.
     let grant = Grant {
         node: shop.key(),
         site: "shop".into(),
@@ -277,7 +277,7 @@ async fn another_authority_renews_when_the_first_is_gone_and_nobody_can_lessen_a
     eventually("the poor grant", async || shop.node.store.meta().trust().grant(&poor).is_some()).await;
     shop.node.site.see_to_grant().await.unwrap();
     assert_ne!(shop.grant(), poor, "it goes on with what it had");
-    // The site that began the mesh burns down; the hub gives the next grant, which is as good as the first.
+    // The founding site is lost; the hub issues the next grant, which is as good as the first.
     let born = shop.grant();
     first.stop().await;
     calendar.turn(125);
@@ -318,7 +318,7 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
         let topic = Topic::tag(scope, &"app/till".parse().unwrap(), &"1".parse().unwrap());
         let value = TagValue::new(Some(protocol::Digest::sha256(digest)), 0, false);
         let act = Act { at, ..act(&shop.world) };
-        // A thief writes by whatever clock he likes.
+        // A thief can write with any timestamp.
         shop.node.store.meta().set_back(at).await.unwrap();
         let said = shop.node.store.meta().testify(
             topic,
@@ -330,7 +330,7 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
         let id = said.await.unwrap();
         let there = first.node.store.meta();
         eventually("its word", async || !there.held_records(vec![id]).await.unwrap().is_empty()).await;
-        // It is read a moment after it is kept.
+        // The record is processed a moment after it is stored.
         eventually("its place", async || {
             let picture = first.node.site.member().unwrap().picture().await.unwrap();
             there.kept(picture.place, 1).await.unwrap().0.is_empty()
@@ -339,7 +339,7 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
         there.held_records(vec![id]).await.unwrap().remove(0)
     };
     let (honest, mut quiet) = (tags(b"the shop's", born).await, None);
-    // Until then it can't tell what was only late.
+    // Until then it can't distinguish records that were merely late.
     eventually("agreement", async || first.node.site.member().unwrap().picture().await.unwrap().agreed.is_some()).await;
     first.node.site.mark_arrival(&mut quiet).await.unwrap();
     calendar.turn(10);
@@ -410,19 +410,19 @@ async fn who_may_say_what_of_whom() {
     let hub = Running::start(&calendar, Some(first.invite("hub", true).await)).await;
     hub.sees(&founder).await;
     let act = || act(&hub.world);
-    // Below the first site the hub has no say over it.
+    // The hub is below the first site, and has no authority over it.
     let ended = hub.node.site.end(&founder, SiteEndReason::Retired, act()).await;
     assert!(matches!(ended, Err(MeshError::NotBelow(_))), "{ended:?}");
     assert!(matches!(hub.node.site.suspend(&founder, act()).await, Err(MeshError::NotSuspended(_))));
-    // The root sets it beside the first.
+    // The root makes it a sibling of the first site.
     let request = first.node.site.request(RootAct::Authority, "hub", act()).await.unwrap();
     let root = papers(&first.config, &first.world).root().unwrap().unwrap();
     let signed = request.sign(&root, &*first.world.entropy).unwrap();
     hub.node.site.hear_root(signed).await.unwrap();
     assert_eq!(hub.node.store.meta().membership().chain.len(), 1, "it writes by the root's grant at once");
     assert!(!hub.node.store.meta().membership().is_founder());
-    // Now each may stop the other, and neither goes on until the root speaks. Who is stopped may still stop the other, and ask the
-    // root about it: else a thief who is first could never be stopped.
+    // Now each may suspend the other, and both stay suspended until the root decides. A suspended authority may still
+    // suspend the other and ask the root about it; otherwise a thief who acts first could never be stopped.
     hub.node.site.suspend(&founder, act()).await.unwrap();
     eventually("the suspension", async || !first.node.site.may_issue()).await;
     let refused = first.node.site.end("hub", SiteEndReason::Retired, act()).await;
@@ -449,7 +449,7 @@ async fn a_site_that_becomes_an_authority_takes_others_in_without_a_restart() {
     assert!(shop.node.site.may_issue());
     let token = shop.invite("kiosk", false).await;
     let ((dir, config), world) = (place(), world(&calendar));
-    // Its door opens a moment after its rights have changed.
+    // It accepts new sites a moment after its rights have changed.
     eventually("the kiosk is taken in", async || sites::take_up(&config, &world, &token, &mut |_| {}).await.is_ok())
         .await;
     let kiosk = Running::open(dir, config, world).await;

@@ -1,4 +1,4 @@
-//! A node that joins with what it has, cut short anywhere on the way.
+//! A node that joins with its data, interrupted at any point.
 
 use protocol::identity::NodeSecret;
 use protocol::record::Incarnation;
@@ -9,7 +9,7 @@ use super::*;
 use crate::world::faulty::{Call, Faulty};
 use storage::meta::MeshMembership;
 
-/// Opens it, and gives back the roots of the mesh it is in and of the one it was in.
+/// Opens the node, and returns the roots of its current and its previous mesh.
 async fn roots(config: &Config, world: &World) -> Result<[protocol::identity::NodeKey; 2], ServeError> {
     let scope = TaskScope::new();
     let ground = Ground::open(config, world, &scope)?;
@@ -20,7 +20,7 @@ async fn roots(config: &Config, world: &World) -> Result<[protocol::identity::No
     Ok(roots)
 }
 
-/// A node with something in it, about to be in another mesh; the roots of that and of its own.
+/// Prepares a node with data and a committed join. Returns the roots of the new mesh and of its own.
 async fn decided(config: &Config, world: &World) -> [protocol::identity::NodeKey; 2] {
     let data = &config.storage.data;
     let scope = TaskScope::new();

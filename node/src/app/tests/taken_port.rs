@@ -8,7 +8,7 @@ use protocol::seam::Sleep;
 use super::grants::eventually;
 use super::*;
 
-/// The machine's own time, but nobody waits long.
+/// The real clock with shortened sleeps.
 #[derive(Debug)]
 struct Hasty(RealClock);
 

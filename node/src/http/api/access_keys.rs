@@ -1,4 +1,4 @@
-//! The routes of people's access keys.
+//! The routes of users' access keys.
 
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, StatusCode};

@@ -1,5 +1,5 @@
-//! One request to the administration interface as a handler sees it: what the path named, the permit the frame obtained,
-//! the body, and the shapes of answers.
+//! An administration API request as a handler sees it: the path parameters, the permit, the body, and response
+//! builders.
 
 use http::header::{CONTENT_TYPE, LOCATION, WARNING};
 use http::{HeaderValue, Method, StatusCode};
@@ -18,12 +18,12 @@ use crate::http::challenge::Challenge;
 use crate::http::error::Error;
 use crate::policy::{AdminPermit, Permission, ProjectPermit, Sight, SystemPermit, VisibleDirectory};
 
-/// What the frame found out before the handler was called: whoever handles a route holds what it needs.
+/// The authorization obtained before the handler is called, as the route requires it.
 #[derive(Debug)]
 pub(crate) enum Access {
-    /// The route needs nothing, or the handler asks the gate itself.
+    /// The route needs nothing, or the handler authorizes the request itself.
     Open,
-    /// Someone logged in.
+    /// An authenticated caller.
     LoggedIn,
     /// An administrator.
     Administrator(AdminPermit),
@@ -33,7 +33,7 @@ pub(crate) enum Access {
     Project(ProjectPermit),
 }
 
-/// A request, found out whom it is from and that they may.
+/// An authenticated and authorized API request.
 #[derive(Debug)]
 pub(crate) struct Ask<'a> {
     pub(in crate::http) call: &'a Call,
@@ -43,15 +43,16 @@ pub(crate) struct Ask<'a> {
 }
 
 impl<'a> Ask<'a> {
-    /// Obtains what the route needs.
+    /// Authorizes a request for its route.
     ///
     /// # Errors
-    /// 401 for who did not log in, 404 for what is absent or not theirs to know of, 403 for what they may know and not do.
+    /// 401 for an unauthenticated caller, 404 for an absent or hidden resource, 403 for a forbidden operation on a
+    /// visible one.
     pub(in crate::http) fn open(call: &'a Call, matched: Matched, body: &'a mut Receiving) -> Result<Self, Error> {
         Ok(Self { call, access: Self::access(call, &matched)?, matched, body })
     }
 
-    /// What the route needs, with the errors of [`Ask::open`].
+    /// Obtains the access that the route requires, with the errors of [`Ask::open`].
     pub(super) fn access(call: &Call, matched: &Matched) -> Result<Access, Error> {
         let gate = call.gate();
         Ok(match matched.route.need {
@@ -70,12 +71,12 @@ impl<'a> Ask<'a> {
         })
     }
 
-    /// Who is asking.
+    /// The caller.
     pub(crate) const fn principal(&self) -> &Principal {
         &self.call.principal
     }
 
-    /// What whoever asks may see.
+    /// The caller's visibility.
     pub(crate) fn sight(&self) -> Sight {
         self.call.gate().sight(&self.call.principal)
     }
@@ -114,7 +115,7 @@ impl<'a> Ask<'a> {
         Error::internal(format!("{} {} has no such permit in the table of routes", route.method, route.path))
     }
 
-    /// A permit for something in a project, for handlers that ask themselves.
+    /// Obtains a permit in a project, for handlers that authorize requests themselves.
     ///
     /// # Errors
     /// As [`Ask::open`].
@@ -123,7 +124,7 @@ impl<'a> Ask<'a> {
         permit.map_err(|denied| lacks(self.call, denied, permission))
     }
 
-    /// A permit for what the path names, for handlers that choose the permission themselves.
+    /// Obtains a permit for the resource in the path, for handlers that choose the permission themselves.
     ///
     /// # Errors
     /// As [`Ask::open`].
@@ -144,7 +145,7 @@ impl<'a> Ask<'a> {
         permit.map_err(|denied| lacks(self.call, denied, permission))
     }
 
-    /// A permit over the system, for handlers that ask themselves.
+    /// Obtains a system permit, for handlers that authorize requests themselves.
     ///
     /// # Errors
     /// As [`Ask::open`].
@@ -153,7 +154,7 @@ impl<'a> Ask<'a> {
         permit.map_err(|denied| refused_by_system(self.call, denied))
     }
 
-    /// Someone who logged in, for handlers that ask themselves.
+    /// Requires an authenticated caller, for handlers that authorize requests themselves.
     ///
     /// # Errors
     /// 401.
@@ -164,7 +165,7 @@ impl<'a> Ask<'a> {
         Ok(&self.call.principal)
     }
 
-    /// What a list is asked for.
+    /// Parses the list parameters.
     ///
     /// # Errors
     /// 400, 422.
@@ -172,8 +173,8 @@ impl<'a> Ask<'a> {
         ListQuery::read(&self.call.query()?)
     }
 
-    /// The body, read strictly. Who sends it slowly may have lost what the route needs meanwhile: that is asked again.
-    /// What a permit in a project proves is asked again by the change itself.
+    /// Parses the body strictly, then authorizes the request again: a slow sender may have lost its rights meanwhile.
+    /// The change itself rechecks a project permit.
     ///
     /// # Errors
     /// 400, 413; as [`Ask::open`].
@@ -181,7 +182,7 @@ impl<'a> Ask<'a> {
         self.read_within(error::MAX_BODY).await
     }
 
-    /// The same, of a body that may be longer, or has to be shorter, than others.
+    /// Parses the body with a custom size limit.
     ///
     /// # Errors
     /// As [`Ask::read`].
@@ -192,7 +193,7 @@ impl<'a> Ask<'a> {
             Access::Administrator(_) => gate.permit_administration(principal).map(Access::Administrator),
             Access::System(permit) => gate.permit_system(principal, permit.permission()).map(Access::System),
             Access::Project(_) => {
-                // The project may have gone, and another have its name.
+                // The project may have been deleted, and its name reused.
                 if let Need::Project(permission) = self.matched.route.need {
                     self.access = Access::Project(project(self.call, &self.matched, permission)?);
                 }
@@ -204,7 +205,7 @@ impl<'a> Ask<'a> {
         error::body(&body)
     }
 
-    /// 201 with where the new thing is.
+    /// 201 with the location of the new resource.
     pub(crate) fn created(&self, location: &str) -> Response {
         let mut response = Self::status(StatusCode::CREATED);
         if let Ok(location) = HeaderValue::try_from(location) {
@@ -213,7 +214,8 @@ impl<'a> Ask<'a> {
         response
     }
 
-    /// Tells of fields that were taken and have no effect. Clients send them along, so they can't be refused.
+    /// Warns about fields that were accepted and have no effect. Clients send them routinely, so they can't be
+    /// rejected.
     pub(crate) fn ignoring(response: Response, fields: &[(bool, &'static str)]) -> Response {
         let why: Vec<_> = fields.iter().filter(|(is_given, _)| *is_given).map(|(_, why)| *why).collect();
         Self::warning(response, (!why.is_empty()).then(|| why.join("; ")).as_deref())
@@ -229,14 +231,14 @@ impl<'a> Ask<'a> {
         response
     }
 
-    /// A status alone.
+    /// A response with only a status.
     pub(crate) fn status(status: StatusCode) -> Response {
         let mut response = Response::new(Body::empty());
         *response.status_mut() = status;
         response
     }
 
-    /// 200 alone.
+    /// 200 without a body.
     pub(crate) fn done() -> Response {
         Self::status(StatusCode::OK)
     }
@@ -300,7 +302,7 @@ fn lacks(call: &Call, denied: crate::policy::AccessDenial, permission: Permissio
     }
 }
 
-/// As [`refused`], of what those decide about who administer the system.
+/// As [`refused`], for operations that are up to system administrators.
 pub(in crate::http) fn refused_by_system(call: &Call, denied: crate::policy::AccessDenial) -> Error {
     match refused(call, denied) {
         error if error.status() == StatusCode::FORBIDDEN => error::forbidden_by_system(),

@@ -1,4 +1,4 @@
-//! What was done, and what of it is kept.
+//! Handlers for the audit log and its retention.
 
 pub(super) mod purge;
 
@@ -46,7 +46,8 @@ async fn in_project<T: serde::Serialize>(ask: &Ask<'_>, show: fn(&AuditEntry) ->
     respond(ask, &list, &found, show)
 }
 
-/// Entries of everything for who may read that, else of the projects whose log one may read.
+/// Lists all entries for callers who may read the system's log, or else those of the projects whose log the caller may
+/// read.
 async fn everywhere<T: serde::Serialize>(ask: &Ask<'_>, show: fn(&AuditEntry) -> T) -> Result<Response, Error> {
     const LIST: Permission = Permission::new(Resource::AuditLog, Verb::List);
     let list = ask.list()?;
@@ -69,7 +70,7 @@ fn respond<T: serde::Serialize>(
     Paged { items, total: found.total, page: list.page }.respond(&ask.call.head.uri)
 }
 
-/// As Harbor had it before it told how things ended.
+/// Converts an entry to Harbor's older format, which has no outcome.
 fn old(entry: &AuditEntry) -> AuditLog {
     let AuditLogExt { id, username, resource, resource_type, operation, op_time, .. } = new(entry);
     AuditLog { id, username, resource, resource_type, operation, op_time }
@@ -82,7 +83,7 @@ fn new(entry: &AuditEntry) -> AuditLogExt {
         AuditOutcome::Done => String::new(),
         AuditOutcome::Refused(code) => format!(", refused: {code}"),
     };
-    // What a gate objects to.
+    // A gate's objection.
     let objection = told.after.as_ref().and_then(|after| after.get("objection")?.as_str());
     let ending = objection.map_or_else(|| ending.clone(), |text| format!("{ending} ({text})"));
     let may_repeat =
@@ -117,7 +118,7 @@ fn failed(error: AuditError) -> Error {
     }
 }
 
-/// What a list of entries is asked for. Keys that are none of an entry's are passed over.
+/// Parses the query for a list of entries. Unknown keys are ignored.
 fn asked(list: &ListQuery) -> Result<AuditQuery, Error> {
     let wanted = &list.filter;
     let (since, until) = times(wanted)?;

@@ -35,7 +35,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .with(&[Param::flag("dry_run")]).gives(of::<BundleReport>);
 };
 
-/// Sites exchange only small, whole answers.
+/// Rejects forwarded requests, because sites exchange only small, complete responses.
 fn check_direct(ask: &Ask<'_>) -> Result<(), Error> {
     match ask.call.through() {
         Some(_) => Err(error::bad_request("bundles can't pass through another site: connect to this site directly")),
@@ -94,7 +94,8 @@ async fn import(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ask::json(&import.finish(&permit).await?)
 }
 
-/// An error ends the connection, so no client takes a short file for a whole one.
+/// The streamed body of a bundle. An error closes the connection, so no client mistakes a truncated file for a whole
+/// one.
 struct BundleBody {
     pieces: mpsc::Receiver<Result<Bytes, BundleError>>,
     left: u64,

@@ -1,4 +1,4 @@
-//! Each party's share of changes through the API. State: the turns.
+//! Fair queueing of API changes by party. State: the queues.
 //!
 //! Changes of the directory are committed one at a time, so one account must not queue thousands of them in front of an
 //! administrator.
@@ -37,7 +37,7 @@ pub(super) async fn answer(call: &Call, matched: Matched, body: &mut Receiving) 
     if matches!(route.tag, "artifact" | "scan") {
         return run_on_own_thread(call, matched, body).await;
     }
-    // A prefetch takes minutes, and has turns of its own.
+    // A prefetch takes minutes, and has its own queue.
     if route.operation == "prefetch" || call.gate().is_administrator(&call.principal) {
         return run(call, matched, body).await;
     }
@@ -71,7 +71,8 @@ async fn run(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Resp
     Ok(response)
 }
 
-/// Refuses a value in a place that the route does not read. It may be meant to narrow the change, which would then do more.
+/// Rejects a value sent where the route does not read it. It may be meant to narrow the change, which would then do
+/// more.
 async fn check_places(call: &Call, route: &Route, body: &mut Receiving) -> Result<(), Error> {
     let mut params = route.params.iter().chain(&route.last_param);
     if call.query()?.all("dry_run").next().is_some() && !params.any(|param| param.name == "dry_run") {

@@ -27,7 +27,7 @@ pub(super) fn reference(ask: &Ask<'_>) -> Result<Reference, Error> {
     text.parse().map_err(|_| error::not_found("artifact"))
 }
 
-/// A truth value of the query.
+/// Reads a boolean query parameter.
 pub(super) fn flag(ask: &Ask<'_>, name: &'static str, default: bool) -> Result<bool, Error> {
     match ask.call.query()?.one(name)? {
         None | Some("") => Ok(default),

@@ -1,5 +1,5 @@
-//! The way from a request to its handler, as layers: route and caller, protection of browsers, forwarding to another
-//! site, and the permit.
+//! The layers between a request and its handler: routing and authentication, CSRF protection, forwarding to another
+//! site, and authorization.
 
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
@@ -20,7 +20,7 @@ use crate::http::error::Error;
 use crate::http::router::{CurrentRequest, RoutedResponse};
 use crate::http::{read_only, refusals, surveys};
 
-/// What a browser shows beside its cookie, under the name Harbor's clients know.
+/// The header with the CSRF token that a browser sends beside its cookie, named as Harbor's clients expect.
 pub(in crate::http) const CSRF: HeaderName = HeaderName::from_static("x-harbor-csrf-token");
 
 /// Everything below `/api/v2.0/`. The last layer runs first.
@@ -129,8 +129,8 @@ async fn read(call: &Call, matched: Matched) -> Result<Response, Error> {
     answer
 }
 
-/// A browser that is logged in must not be made to change something by another site's page: it shows a second token, and
-/// what says where it comes from comes from here. Gives back that token, for the answer to a browser.
+/// Protects a logged-in browser against cross-site changes: it must present a second token, and any `Origin` must be
+/// this node. Returns that token, for the response to a browser.
 pub(in crate::http) fn guard(call: &Call) -> Result<Option<HeaderValue>, Error> {
     let changes = changes(call.method());
     if changes {
@@ -138,7 +138,7 @@ pub(in crate::http) fn guard(call: &Call) -> Result<Option<HeaderValue>, Error> 
     }
     let Ok(ClientCredentials::Session(id)) = call.credentials() else { return Ok(None) };
     if call.principal.is_anonymous() {
-        // The session is over, so the request is a visitor's, and is told to log in.
+        // The session has ended, so the request is anonymous and will be asked to log in.
         return Ok(None);
     }
     let shown = call.header(CSRF).unwrap_or_default();
@@ -149,7 +149,7 @@ pub(in crate::http) fn guard(call: &Call) -> Result<Option<HeaderValue>, Error> 
     Ok(HeaderValue::try_from(call.authenticator().second_token(&id)).ok())
 }
 
-/// Whether a request that says where it comes from comes from here.
+/// Checks that a request's `Origin`, if it has one, is this node.
 pub(in crate::http) fn same_origin(call: &Call) -> Result<(), Error> {
     let Some(origin) = call.headers().get(ORIGIN) else { return Ok(()) };
     let origin = origin.to_str().ok().and_then(|text| text.split_once("://")).map(|(_, host)| host);

@@ -1,8 +1,7 @@
-//! Requests that are another site's to answer: those that name one, and changes that only a site which administers the
-//! mesh can make. And what may be asked over a site that is not for all projects, by what the table of routes says of
-//! each.
+//! Forwarding of requests that name another site, and of changes that only an authority can make. Also uses the route
+//! table to limit the requests that a site without all projects may forward.
 //!
-//! Who asks is found out here first. What another site is told of them: docs/why/access.md.
+//! The caller is authenticated here first. For the identity that another site receives, see docs/why/access.md.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,16 +32,16 @@ use crate::policy::Verb;
 use crate::registry::governed::KindSpec;
 use crate::workers::places::WorkSlot;
 
-/// How long a request waits for its turn to ask other sites.
+/// The timeout for a request's wait for a forwarding slot.
 const TURN: Duration = Duration::from_secs(20);
 
-/// How long an authority may take for a change.
+/// The timeout for a change at an authority.
 pub(super) const CHANGE: Duration = Duration::from_secs(30);
 
-/// How long a site may take for what was asked of it by name: it may read all it has.
+/// The timeout for a request to a named site, which may read all its data.
 const NAMED: Duration = Duration::from_secs(280);
 
-/// How long a change made elsewhere is waited for here, so that who made it sees it.
+/// The longest wait for a forwarded change to replicate here, so that the caller sees it.
 const HEARD: Duration = Duration::from_secs(2);
 
 /// The most header lines that are forwarded with a request.
@@ -85,7 +84,7 @@ pub(super) fn check_suspension(call: &Call, matched: &Matched) -> Result<(), Err
     Ok(())
 }
 
-/// Answers what is for another site; `None`: it is for this one.
+/// Forwards a request that names another site; `None`: it is for this one.
 pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving) -> Result<Option<Response>, Error> {
     let Some(name) = call.deciding_header(PORTOLAN_SITE)? else { return Ok(None) };
     let here = call.registry().site();
@@ -100,11 +99,12 @@ pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving
     }
     let node = here.node_let_in(name).ok_or_else(|| Error::from(ForwardError::NoSite(name.to_owned())))?;
     let collected = call.short_body(body, error::MAX_BODY).await?;
-    // From a site that could have asked by itself it goes no further: no request travels in a circle.
+    // A request from a site that could have sent it directly is not forwarded again, which prevents loops.
     if call.through().is_some_and(|through| through.caller.administers || !here.administers()) {
         return Err(Error::from(ForwardError::NoSite(name.to_owned())));
     }
-    // Nor does one of a site for some projects to another authority, which would answer this site in full: it asks that one itself.
+    // Nor is a request from a site with only some projects relayed to another authority, which would answer this site
+    // in full. That site contacts it directly.
     if partial(call).is_some() && here.records().present().administers(&node) {
         return Err(Error::from(ForwardError::NoSite(name.to_owned())));
     }
@@ -115,7 +115,7 @@ pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving
     let answered = if here.administers() || here.records().present().administers(&node) {
         here.ask_site(node, &asked(call, collected, false)?, NAMED).await
     } else {
-        // A password is shown to no site but those that administer: one of them hands it on by its own word.
+        // A password is sent only to authorities. One of them relays the request and vouches for the caller.
         here.ask_authority(&asked(call, collected, true)?, NAMED).await
     };
     let answered = answered.map_err(Error::from)?;
@@ -137,7 +137,8 @@ fn may_reach(call: &Call, matched: &Matched, site: &NodeKey, body: &[u8]) -> Res
     }
     check_for_secrets(body)?;
     let Some(key) = matched.project(call.headers())? else { return Ok(()) };
-    // A name that is hidden from the caller travels like an absent one, or the time of the answer would tell them apart.
+    // A name that is hidden from the caller is forwarded like an absent one, or the response time would tell them
+    // apart.
     let is_known = call.gate().visible(&call.principal, |seen| match &key {
         ProjectKey::Name(name) => name.parse().is_ok_and(|name| seen.project(&name).is_some()),
         ProjectKey::Id(id) => u32::try_from(*id).is_ok_and(|id| seen.project_by_id(id).is_some()),
@@ -163,7 +164,7 @@ fn check_for_secrets(body: &[u8]) -> Result<(), Error> {
     })
 }
 
-/// Has a site that administers the mesh make the change that this one may not.
+/// Forwards a change that this site may not make to an authority.
 pub(super) async fn by_authority(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
     let collected = call.short_body(body, error::MAX_BODY).await?;
     let asked = asked(call, collected, false)?;
@@ -185,13 +186,13 @@ pub(super) async fn by_authority(call: &Call, body: &mut Receiving) -> Result<Re
     Ok(repeated(answered))
 }
 
-/// Waits until the caller may have one more request under way to another site.
+/// Waits until the caller may have one more request in flight to another site.
 pub(super) async fn place(call: &Call, site: Option<NodeKey>) -> Result<Vec<WorkSlot>, Error> {
     let over_authority = !call.registry().site().administers();
     in_time(call.app.forwards.take(surveys::party(call), site, over_authority)).await
 }
 
-/// The caller's place for a request that another site has forwarded; `None` for a direct request.
+/// Takes the caller's slot for a request that another site has forwarded; `None` for a direct request.
 pub(super) async fn incoming_place(call: &Call) -> Result<Option<WorkSlot>, Error> {
     let Some(through) = call.through() else { return Ok(None) };
     let places = call.app.forwards.incoming(through.caller.node);
@@ -212,7 +213,7 @@ async fn in_time<T, E>(turn: impl Future<Output = Result<T, E>>) -> Result<T, Er
         .ok_or_else(|| Error::too_many(5, "too many requests are waiting for other sites: try again"))
 }
 
-/// The request as another site is asked it; `further`: it names the site that is to answer.
+/// Builds the request to forward; `further`: it names the site that is to answer.
 fn asked(call: &Call, body: Bytes, further: bool) -> Result<ForwardedRequest, Error> {
     let asker = if call.registry().site().administers() {
         call.authenticator().named(&call.principal).map(ForwardedIdentity::Said)
@@ -255,7 +256,7 @@ pub(super) fn request(
     body: &[u8],
     further: bool,
 ) -> Result<ForwardedRequest, Error> {
-    // Every line of a header travels, so that the other site refuses what this one would.
+    // Every line of a header is forwarded, so that the other site rejects what this one would.
     let lines = |name: &&'static str| {
         let (name, values) = (*name, call.headers().get_all(*name).iter());
         values.map(move |value| (name.to_owned(), String::from_utf8_lossy(value.as_bytes()).into_owned()))
@@ -278,16 +279,16 @@ pub(super) fn request(
     })
 }
 
-/// The site a request came over, when it is not for all projects.
+/// The forwarding site, if it does not hold all projects.
 fn partial(call: &Call) -> Option<(NodeKey, Arc<SiteRoster>)> {
     let Through { caller, .. } = call.through()?;
     let roster = call.registry().site().records().present();
     (!caller.administers && !roster.holds_all(&caller.node)).then_some((caller.node, roster))
 }
 
-/// Whether the site a request came over may be told of what is in these scopes: an account may be let see more than the site.
-/// What is of no project is for sites that are for all. An ordinary site can't know for whom an authority relays a request,
-/// so whether a request is allowed at all is for [`check`] to decide, which runs before the relay.
+/// Returns a filter for the scopes that the forwarding site may learn about, since an account may see more than the
+/// site. Data outside any project is only for sites that hold all projects. An ordinary site can't know for whom an
+/// authority relays a request, so [`check`], which runs before the relay, decides whether a request is allowed at all.
 pub(super) fn tells(call: &Call) -> impl Fn(Option<&ScopeId>) -> bool {
     let partial = partial(call);
     move |scope| match &partial {
@@ -301,7 +302,7 @@ fn beyond_site() -> Error {
     error::denied("the forwarding site does not hold all projects: use another site")
 }
 
-/// Refuses what a site that is not for all projects would learn by handing it on: that of others there are any.
+/// Rejects a request from which a forwarding site without all projects would learn that other projects exist.
 pub(super) async fn check(call: &Call, matched: &Matched, body: &mut Receiving) -> Result<(), Error> {
     let Some((node, _)) = partial(call) else { return Ok(()) };
     let covers = |key: &ProjectKey| call.registry().site_covers_project_for(&call.principal, &node, key);
@@ -319,14 +320,14 @@ pub(super) async fn check(call: &Call, matched: &Matched, body: &mut Receiving) 
     let said = if matched.route.places.is_empty() {
         Value::Null
     } else {
-        // What can't be read may name anything: it names no project of the site's.
+        // An unreadable body may name anything, so it counts as naming none of the site's projects.
         serde_json::from_slice(&call.short_body(body, error::MAX_BODY).await?).unwrap_or_default()
     };
     let site = Partial { covers: &covers, covers_robot: &covers_robot, covers_item: &covers_item, prefix };
     site.check(matched, (call.headers(), &call.query()?, &said))
 }
 
-/// A site that is for some projects, and what may be asked over it. Which inputs name projects the table of routes says.
+/// The check of requests forwarded by a site with only some projects. The route table says which inputs name projects.
 struct Partial<'s> {
     covers: &'s dyn Fn(&ProjectKey) -> bool,
     covers_robot: &'s dyn Fn(&str) -> bool,
@@ -351,7 +352,7 @@ impl Partial<'_> {
                 return Err(beyond_site());
             }
         }
-        // What a URL names is told of as what does not exist is.
+        // A project in the URL that the site does not hold is reported as absent.
         let mut named: Vec<ProjectKey> = matched.project(headers)?.into_iter().collect();
         // The id of a retention policy is that of its project.
         named.extend(matched.param("retention_id").map(|id| ProjectKey::Id(id.parse().unwrap_or_default())));
@@ -364,7 +365,7 @@ impl Partial<'_> {
         let robot = matched.param("robot_id");
         let is_covered = |place: &&str| {
             let named = at(body, place);
-            // A body that names no project may still change a robot of the site's, and make none.
+            // A body that names no project may still change one of the site's robots, but not create one.
             (robot.is_some() || !named.is_empty())
                 && named.into_iter().all(|value| key(value).is_some_and(|key| (self.covers)(&key)))
         };
@@ -380,7 +381,7 @@ impl Partial<'_> {
         match param.names {
             _ if text.is_empty() => None,
             Names::Nothing => None,
-            // What is no number is no project's.
+            // A value that is not a number matches no project.
             Names::Project if param.holds == Holds::Number => Some(ProjectKey::Id(text.parse().unwrap_or_default())),
             Names::Project => Some(ProjectKey::Name(text.to_owned())),
             Names::Image => Some(ProjectKey::Name(project_of(text))),
@@ -392,20 +393,20 @@ impl Partial<'_> {
     }
 }
 
-/// The project of an image, as names of repositories are read everywhere: one of a single part has a project, too. Of what
-/// is no image: none that could be the site's.
+/// The project of an image, by the usual parsing of repository names, in which a single-part name has a project too.
+/// For an invalid image, returns a name that no project of the site can have.
 fn project_of(image: &str) -> String {
     let name = image.split_once('@').map_or(image, |(name, _)| name);
     let name = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(name, _)| name);
     name.parse::<RepositoryName>().map(|name| name.project_str().to_owned()).unwrap_or_default()
 }
 
-/// A project as a body names it; `None`: as none can be.
+/// Parses a project key from a body value; `None` if it can't be one.
 fn key(value: &Value) -> Option<ProjectKey> {
     value.as_i64().map(ProjectKey::Id).or_else(|| value.as_str().map(|name| ProjectKey::Name(name.to_owned())))
 }
 
-/// What stands at a place of a body. What is missing there names no project that could be one of the site's.
+/// Returns the values at a path in a body. A missing value matches none of the site's projects.
 fn at<'v>(value: &'v Value, place: &str) -> Vec<&'v Value> {
     let mut found = vec![value];
     for part in place.split('/') {

@@ -1,4 +1,5 @@
-//! What a site that is for one project may hand on: each route, with another project at each place where it can name one.
+//! Tests of the requests that a site with one project may forward: each route, with another project at each place where
+//! it can name one.
 
 use http::{HeaderMap, Method};
 use serde_json::{Value, json};
@@ -8,7 +9,7 @@ use crate::http::api::paths::find as route_of;
 use crate::http::api::route::{PREFIX, Route};
 use crate::http::api::table;
 
-/// The project the site is for, and its number.
+/// The site's project and its id.
 const OURS: (&str, i64) = ("shop", 1);
 const OTHER: (&str, i64) = ("vault", 2);
 
@@ -19,7 +20,7 @@ fn covers(key: &ProjectKey) -> bool {
     }
 }
 
-/// What comes of a route asked with these projects in its path, at one parameter and at one place of its body.
+/// Returns the status of a request with these projects in its path, in one parameter and at one place of its body.
 fn asked(
     route: &Route,
     path: (&str, i64),
@@ -56,7 +57,7 @@ fn asked(
     answered(route, &target, &text, &body)
 }
 
-/// What comes of a route asked so over the site.
+/// Returns the status of this request when the site forwards it.
 fn answered(route: &Route, target: &str, text: &str, body: &Value) -> u16 {
     let matched = route_of(&route.method.parse::<Method>().unwrap(), target).unwrap();
     assert_eq!(matched.route.operation, route.operation, "{target}");
@@ -169,7 +170,7 @@ fn a_site_may_forward_every_operation_on_what_its_projects_own() {
     }
 }
 
-/// The handlers can't decide this: an authority may relay the request to a site that does not know who asked.
+/// The handlers can't decide this: an authority may relay the request to a site that does not know its origin.
 #[test]
 fn a_site_asks_for_no_item_of_another_project_or_of_the_system() {
     for (route, kind) in table::all().iter().filter_map(|route| Some((route, route.scoped_kind?))) {
@@ -210,7 +211,7 @@ fn every_secret_in_a_request_is_either_for_authorities_or_kept_by_the_site_that_
         let own = body(&mut generator).to_value();
         let top = own["$ref"].as_str().and_then(|name| generator.definitions().get(name.rsplit('/').next()?));
         for schema in generator.definitions().values().chain([&own]) {
-            // `check_for_secrets` reads only the outermost object: below it, keys may be a user's own words.
+            // `check_for_secrets` reads only the outermost object: nested keys may be user-defined.
             let is_searched = *schema == own || Some(schema) == top;
             let of_authorities = SECRETS_OF_AUTHORITIES.iter().filter(move |_| is_searched);
             for field in schema["properties"].as_object().into_iter().flat_map(|fields| fields.keys()) {

@@ -1,4 +1,4 @@
-//! Errors of the administration interface, with the codes Harbor's clients look for; and reading bodies strictly.
+//! Errors of the administration API, with the codes that Harbor's clients expect, and strict parsing of bodies.
 //!
 //! The shape of the body is [`crate::http::error`]'s, the same for every part of the node.
 
@@ -12,17 +12,17 @@ use crate::policy::Permission;
 /// Longest body of a request, in bytes.
 pub(crate) const MAX_BODY: usize = 64 * 1024;
 
-/// 404: there is nothing at this path. Its code is another than that of a thing which is not there.
+/// 404: no route has this path. Its code differs from that of a missing resource.
 pub(crate) fn no_route() -> Error {
     Error::no_route()
 }
 
-/// 404: what the path names is not there, or not for this account to know.
+/// 404: the resource does not exist, or is hidden from this account.
 pub(crate) fn not_found(what: &str) -> Error {
     Error::absent("NOT_FOUND", format!("{what} not found"))
 }
 
-/// 405, with what the path does take.
+/// 405, with the allowed methods.
 pub(crate) fn method(allow: &str) -> Error {
     let message = format!("this path does not take that method; it takes {allow}");
     let error = Error::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", message);
@@ -53,12 +53,12 @@ pub(crate) fn forbidden_without(permission: Permission) -> Error {
     Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", message)
 }
 
-/// 403 for what nobody may do as things stand.
+/// 403 for an operation that nobody may perform in the current state.
 pub(crate) fn denied(message: impl Into<String>) -> Error {
     Error::new(StatusCode::FORBIDDEN, "DENIED", message.into())
 }
 
-/// 409: it is there already.
+/// 409: the resource already exists.
 pub(crate) fn conflict(message: impl Into<String>) -> Error {
     Error::new(StatusCode::CONFLICT, "CONFLICT", message.into())
 }
@@ -73,7 +73,7 @@ pub(crate) fn unprocessable(message: impl Into<String>) -> Error {
     Error::new(StatusCode::UNPROCESSABLE_ENTITY, "UNPROCESSABLE_ENTITY", message.into())
 }
 
-/// Reads a body, of which at most [`MAX_BODY`] bytes were taken.
+/// Parses a body of at most [`MAX_BODY`] bytes.
 ///
 /// # Errors
 /// 400 that names the field which is unknown or has the wrong type.

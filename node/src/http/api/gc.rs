@@ -20,7 +20,7 @@ use crate::policy::Resource::GarbageCollection as Gc;
 use crate::policy::Verb::{Create, List, Read, Stop, Update};
 use crate::registry::GcOptions;
 
-/// Harbor's name of this kind of work.
+/// Harbor's name for this job type.
 const JOB: &str = "GARBAGE_COLLECTION";
 
 const ONE_WORKER: &str = "parameters.workers is kept, but garbage is collected by one worker";
@@ -130,7 +130,7 @@ fn schedule(ask: &Ask<'_>) -> Result<Response, Error> {
     })
 }
 
-/// Other parameters are passed over: clients send those of other kinds of jobs along.
+/// Parses the GC options. Other parameters are ignored, because clients also send those of other job kinds.
 fn options(given: &BTreeMap<String, Value>) -> Result<GcOptions, Error> {
     let value = |name: &str| given.get(name).filter(|value| !value.is_null());
     let flag = |name: &str| match value(name) {

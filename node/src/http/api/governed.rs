@@ -59,7 +59,7 @@ impl KindVisitor for KindTable {
     }
 }
 
-/// What the frame checks before it calls a handler.
+/// The authorization that is checked before a handler is called.
 const fn need(access: KindAccess, verb: Verb) -> Need {
     match access {
         KindAccess::Administrator if access.is_open_to_accounts(verb) => Need::LoggedIn,

@@ -1,4 +1,4 @@
-//! The pictures of the kinds of artifacts. They are built in, so a digest reveals nothing that was pushed.
+//! The icons of artifact types. They are built in, so a digest reveals nothing that was pushed.
 
 use std::sync::LazyLock;
 
@@ -20,7 +20,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .gives(of::<ArtifactIcon>);
 };
 
-/// The types of artifacts and accessories that share a picture, and its outline. The last is for all others.
+/// The types of artifacts and accessories that share an icon, and its outline. The last is for all others.
 const OUTLINES: [(&[&str], &str); 6] = [
     (&["CHART"], "M12 6a6 6 0 1 0 0 12 6 6 0 0 0 0-12M12 2v20M2 12h20M5 5l14 14M19 5 5 19"),
     (&["WASM"], "M3 3h6a3 3 0 0 0 6 0h6v18H3zM7 11l2 7 3-6 3 6 2-7"),
@@ -30,7 +30,7 @@ const OUTLINES: [(&[&str], &str); 6] = [
     (&[], "M5 2h9l5 5v15H5zM14 2v5h5"),
 ];
 
-/// The digest and the text of each picture.
+/// The digest and the text of each icon.
 static PICTURES: LazyLock<[(String, String); OUTLINES.len()]> = LazyLock::new(|| {
     OUTLINES.map(|(_, outline)| {
         let style = r##"fill="none" stroke="#2f6f9f" stroke-width="1.6" stroke-linejoin="round""##;
@@ -41,7 +41,8 @@ static PICTURES: LazyLock<[(String, String); OUTLINES.len()]> = LazyLock::new(||
     })
 });
 
-/// The digest of the picture of a type of artifact or accessory. Images and plain accessories have none, as in version 0.2.
+/// The digest of the icon of a type of artifact or accessory. Images and plain accessories have none, as in version
+/// 0.2.
 pub(super) fn digest_of(kind: &str) -> String {
     if matches!(kind, "IMAGE" | "subject.accessory") {
         return String::new();

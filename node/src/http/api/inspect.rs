@@ -1,4 +1,4 @@
-//! What an image consists of, where its bytes came from, and what upstreams and projects use.
+//! Handlers for an image's contents and the origin of its bytes, and for the usage of upstreams and projects.
 
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
@@ -63,7 +63,7 @@ async fn inspect(ask: &Ask<'_>) -> Result<(Permit<PullRight>, InspectedImage, Me
     Ok((permit, image, share))
 }
 
-/// Memory for an answer that is being made. The finished answer takes a share of its own.
+/// Reserves memory for building a response. The finished response takes its own share.
 fn reserve(ask: &Ask<'_>, bytes: u64) -> Result<MemoryShare, Error> {
     let share = ask.call.app.unread.take(surveys::party(ask.call), bytes);
     share.ok_or_else(|| Error::too_many(1, "too many large answers are under way: read them, then ask again"))

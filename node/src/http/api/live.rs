@@ -1,4 +1,4 @@
-//! Changes as they happen, the history of figures, the configuration in force, and the caller's session.
+//! Handlers for live changes, metric history, the effective configuration, and the caller's session.
 
 pub(in crate::http) mod events;
 

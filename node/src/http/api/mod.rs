@@ -1,5 +1,5 @@
-//! The frame of the administration interface (`/api/v2.0`): which routes there are and who may use them, how lists are
-//! asked for, what bodies look like, and the document that says all this.
+//! The framework of the administration API (`/api/v2.0`): routes and their authorization, list queries, body formats,
+//! and the OpenAPI document.
 //!
 //! [`dispatch`] authenticates the caller and obtains the permit that the route table requires, then calls the handler
 //! with that permit. Nothing here keeps state.
@@ -57,9 +57,8 @@ mod system;
 pub(crate) mod table;
 mod webhooks;
 
-/// What a path below `/api/v2.0` is to this node: the template it fits, and what each variable segment of that holds,
-/// decoded; `None` when nothing is there. For who holds the reading of paths against hostile ones: handlers get this, and
-/// a route's right, by `dispatch`.
+/// Resolves a path below `/api/v2.0` to its template and the decoded value of each variable segment; `None` if no route
+/// matches. For fuzzing the path parser: handlers get this, and a route's permit, from `dispatch`.
 #[must_use]
 pub fn path_of(method: &str, path: &str) -> Option<(&'static str, Vec<(&'static str, String)>)> {
     let matched = paths::find(&method.parse().ok()?, path).ok()?;
@@ -67,10 +66,10 @@ pub fn path_of(method: &str, path: &str) -> Option<(&'static str, Vec<(&'static 
     Some((matched.route.path, matched.route.variables().map(held).collect()))
 }
 
-/// A term of a `q`: the key, the kind of the value (one of `=~[{(`), and what that is made of.
+/// A term of a `q`: the key, the kind of the value (one of `=~[{(`), and its parts.
 pub type Term = (String, char, Vec<Option<String>>);
 
-/// What a `q` asks for, as text. `None` when it is no `q`. For who holds the reading of it against hostile ones.
+/// Parses a `q` into its terms as text; `None` if it is invalid. For fuzzing the parser.
 #[must_use]
 pub fn terms_of(text: &str) -> Option<Vec<Term>> {
     let some = |values: &[String]| values.iter().cloned().map(Some).collect();

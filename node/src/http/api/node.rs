@@ -1,4 +1,4 @@
-//! The node itself: its condition, its garbage, its records and its audit log.
+//! Handlers for the node itself: its condition, garbage collection, records and audit log.
 //!
 //! Bodies name only fields a client may set: an unknown one is refused, never skipped (CVE-2019-16097).
 
@@ -132,7 +132,7 @@ fn project_in(query: &Query<'_>) -> Result<Option<ProjectName>, Error> {
     project.map_err(|error| error::bad_request(format!("project: {error}")))
 }
 
-/// How garbage is to be collected, and which untagged manifests first.
+/// Parses the GC mode, and the filter for untagged manifests to delete first.
 fn garbage(query: &Query<'_>) -> Result<(GcMode, Option<UntaggedFilter>), Error> {
     let haste = match (flag(query, "dry_run")?, flag(query, "now")?) {
         (true, _) => GcMode::Dry,

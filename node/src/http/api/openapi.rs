@@ -209,7 +209,7 @@ fn success(route: &Route, generator: &mut SchemaGenerator) -> Value {
     response
 }
 
-/// What it takes, in words.
+/// Describes the authorization that a route requires.
 pub(crate) fn need(need: Need) -> String {
     match need {
         Need::Nothing => "Anyone.".into(),
@@ -227,7 +227,7 @@ fn security(need: Need) -> Value {
         Need::LoggedIn | Need::Administrator | Need::System(_) | Need::Project(_) => {
             json!([{ "basic": [] }, { "bearer": [] }, { "session": [] }])
         }
-        // Some of these answer the anonymous too.
+        // Some of these also serve anonymous callers.
         Need::Handler => json!([{}, { "basic": [] }, { "bearer": [] }, { "session": [] }]),
     }
 }

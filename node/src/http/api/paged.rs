@@ -1,4 +1,4 @@
-//! Pages of a list, counted from 1, with the number of all items and the way to the pages before and after.
+//! Pages of a list, counted from 1, with the total count and links to the previous and next pages.
 
 use std::cmp::Ordering;
 
@@ -15,12 +15,12 @@ use crate::http::query::{self, Query};
 
 const X_TOTAL_COUNT: HeaderName = HeaderName::from_static("x-total-count");
 
-/// Which page of a list.
+/// The number and size of a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Page {
-    /// From 1.
+    /// The page number, from 1.
     pub(crate) number: u64,
-    /// Most items of it, at most [`MAX_PAGE_SIZE`].
+    /// The page size, at most [`MAX_PAGE_SIZE`].
     pub(crate) size: u64,
 }
 
@@ -31,10 +31,10 @@ impl Default for Page {
 }
 
 impl Page {
-    /// Reads `page` and `page_size`. No page is before the first; no size (0 or -1) is the largest.
+    /// Parses `page` and `page_size`. A page below 1 means the first; a size of 0 or -1 means the maximum.
     ///
     /// # Errors
-    /// 422 for what is no number, and for a larger page than there is.
+    /// 422 for a value that is not a number, and for a size above the maximum.
     pub(crate) fn read(query: &Query<'_>) -> Result<Self, Error> {
         let number = number(query, "page")?.unwrap_or(1);
         let size = number_of_items(number_or_default(query)?)?;
@@ -46,7 +46,7 @@ impl Page {
         (self.number - 1).saturating_mul(self.size)
     }
 
-    /// The page of a list that comes in its order: looks at each item once and keeps no more than the page.
+    /// Takes the page from an ordered list. Visits each item once and keeps only the page.
     pub(crate) fn of<T>(self, items: impl IntoIterator<Item = T>) -> Paged<T> {
         let mut paged = Paged { items: Vec::new(), total: 0, page: self };
         for item in items {
@@ -58,7 +58,7 @@ impl Page {
         paged
     }
 
-    /// The page of a list in another order. Orders no more items than it shows; equals keep the order they come in.
+    /// Takes the page from a list in another order. Sorts no more items than it returns; equal items keep their order.
     pub(crate) fn sorted<T>(
         self,
         items: impl IntoIterator<Item = T>,
@@ -109,12 +109,12 @@ pub(crate) struct Paged<T> {
     pub(crate) items: Vec<T>,
     /// Number of items of the whole list.
     pub(crate) total: u64,
-    /// Which page it is.
+    /// The page's number and size.
     pub(crate) page: Page,
 }
 
 impl<T> Paged<T> {
-    /// The same page with each item shown as something else.
+    /// Maps each item of the page.
     pub(crate) fn map<U>(self, show: impl FnMut(T) -> U) -> Paged<U> {
         Paged { items: self.items.into_iter().map(show).collect(), total: self.total, page: self.page }
     }
@@ -132,7 +132,7 @@ impl<T> Paged<T> {
 }
 
 impl<T: Serialize> Paged<T> {
-    /// The answer, to the request for `uri`.
+    /// Builds the response to the request for `uri`.
     ///
     /// # Errors
     /// 500 when an item can't be written as JSON.
@@ -149,7 +149,7 @@ impl<T: Serialize> Paged<T> {
     }
 }
 
-/// The same question about another page, its parameters by their names.
+/// The URL of the same query for another page, with its parameters sorted by name.
 fn page_url(uri: &Uri, number: u64, size: u64) -> String {
     let asked = Query::parse(uri.query()).unwrap_or_default();
     let mut pairs: Vec<(&str, String)> = asked

@@ -18,7 +18,7 @@ use super::route::{Matched, PREFIX, Route, variable};
 use super::{error, table};
 use crate::http::error::Error;
 
-/// Longest path looked at, in bytes: a repository name encoded twice fits.
+/// Longest accepted path, in bytes: a repository name encoded twice fits.
 const MAX_PATH: usize = 4096;
 
 /// The segment that may hold slashes.
@@ -82,7 +82,7 @@ fn segment(text: &str) -> Option<String> {
     (is_segment(&decoded) && !decoded.contains('/')).then_some(decoded)
 }
 
-/// A repository's name has no `%`, so what still has one was encoded twice.
+/// Decodes a repository's name. It has no `%`, so a text that still has one was encoded twice.
 fn repository(text: &str) -> Option<String> {
     let once = decode(text)?;
     let name = if once.contains('%') { decode(&once)? } else { once };

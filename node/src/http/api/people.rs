@@ -1,4 +1,4 @@
-//! Accounts of people.
+//! User accounts.
 
 pub(super) mod groups;
 
@@ -38,7 +38,7 @@ pub(super) async fn delete_user(ask: &Ask<'_>) -> Result<Response, Error> {
     Ask::json(&RobotsLeft { robots })
 }
 
-/// The number of the path as ids are here; one too large is nobody's.
+/// The id in the path. One that is out of range matches nothing.
 pub(super) fn id(ask: &Ask<'_>, name: &str) -> Result<u32, Error> {
     Ok(u32::try_from(ask.matched.id(name)?).unwrap_or(u32::MAX))
 }
@@ -137,7 +137,7 @@ pub(super) fn current(ask: &Ask<'_>) -> Result<Response, Error> {
     Ask::json(&shown(ask, &user.ok_or_else(|| error::precondition("a robot is not a user"))?))
 }
 
-/// What a search by name is asked for: the piece, and the page.
+/// Parses the substring and the page of a search by name.
 pub(super) fn piece(ask: &Ask<'_>, name: &'static str) -> Result<(String, ListQuery), Error> {
     let query = ask.call.query()?;
     let piece = query.one(name)?.filter(|piece| !piece.is_empty());
@@ -155,7 +155,7 @@ pub(super) fn search(ask: &Ask<'_>) -> Result<Response, Error> {
     shown.respond(&ask.call.head.uri)
 }
 
-/// What one may do in a project: nothing in one that is absent, or that one may not see.
+/// Lists the caller's permissions in a project: none if it is absent or hidden.
 pub(super) fn permissions(ask: &Ask<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let is_relative = match query.one("relative")? {
@@ -178,7 +178,7 @@ pub(super) fn permissions(ask: &Ask<'_>) -> Result<Response, Error> {
     let pair = |permission: Permission| {
         let mut resource = format!("/project/{project}/{}", permission.resource.as_str());
         if is_relative {
-            // As paths are relative: the scope itself is a dot, and what is outside it is left out.
+            // As with relative paths, the scope itself is a dot, and resources outside it are left out.
             resource = match resource.strip_prefix(scope.trim_end_matches('/'))? {
                 "" => ".".to_owned(),
                 below => below.strip_prefix('/')?.to_owned(),

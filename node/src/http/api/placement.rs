@@ -1,5 +1,5 @@
-//! What follows from replication policies: plans, the matrix of images and sites, explanations, and history.
-//! All of it names sites and private projects, so it is for system administrators.
+//! The results of replication policies: plans, the matrix of images and sites, explanations, and history. All of it
+//! names sites and private projects, so it is for system administrators.
 
 use std::str::FromStr;
 

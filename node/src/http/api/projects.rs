@@ -11,12 +11,12 @@ use crate::http::error::Error;
 
 pub(super) use project::show as shown_project;
 
-/// The id in the segment `{name}`. One that is too large for any is nobody's.
+/// The id in the segment `{name}`. One that is out of range is not found.
 fn id(ask: &Ask<'_>, name: &str, what: &str) -> Result<u32, Error> {
     u32::try_from(ask.matched.id(name)?).map_err(|_| error::not_found(what))
 }
 
-/// A header that is a truth value.
+/// Reads a boolean header.
 fn header_flag(ask: &Ask<'_>, name: &'static str) -> Result<bool, Error> {
     match ask.call.deciding_header(name)? {
         None | Some("") => Ok(false),

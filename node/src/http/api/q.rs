@@ -1,8 +1,8 @@
-//! How a client asks for a list: `q` (which items), `sort` (in what order), `page` and `page_size` (which of them).
+//! List queries: `q` (the filter), `sort` (the order), `page` and `page_size`.
 //!
 //! `q` is `key=value` terms between commas. A value is exact, `~fuzzy`, a range `[from~to]`, any of `{a b}` or all of
-//! `(a b)`; a `\` before an exact value takes a first special character as it is. Keys a list does not know are passed
-//! over, as Harbor does. What is fit to be asked is for the handlers: they give each item's [`Field`]s.
+//! `(a b)`; a `\` before an exact value escapes a leading special character. Unknown keys are ignored, as in Harbor.
+//! Handlers define the keys by supplying each item's [`Field`]s.
 
 use protocol::Timestamp;
 use time::OffsetDateTime;
@@ -16,19 +16,19 @@ use crate::http::query;
 const MAX_LENGTH: usize = 4096;
 /// Most terms of a `q`, values of a term, and keys of a `sort`.
 const MAX_TERMS: usize = 64;
-/// Items of a page when nothing is said.
+/// The default page size.
 pub(crate) const PAGE_SIZE: u64 = 10;
 /// Most items of a page.
 pub(crate) const MAX_PAGE_SIZE: u64 = 100;
 
-/// What a property of an item holds.
+/// The value of an item's property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Field<'a> {
     /// Text.
     Text(&'a str),
     /// A number.
     Number(i64),
-    /// A truth value.
+    /// A boolean.
     Flag(bool),
     /// A time, in milliseconds since 1970.
     Time(i64),
@@ -44,31 +44,30 @@ impl Field<'_> {
     }
 }
 
-/// What a term wants of a property.
+/// A term's condition on a property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Pattern {
-    /// This.
+    /// An exact value.
     Exact(String),
-    /// This in it, in letters of any case.
+    /// A case-insensitive substring.
     Fuzzy(String),
-    /// No less than the one, no more than the other; one of them may be absent.
+    /// An inclusive range. Either bound may be absent.
     Range(Option<String>, Option<String>),
     /// One of these.
     Any(Vec<String>),
-    /// All of these: a question only to a [`Field::Set`].
+    /// All of these. Applies only to a [`Field::Set`].
     All(Vec<String>),
 }
 
-/// A `q` that was read.
+/// A parsed `q`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Filter(Vec<(String, Pattern)>);
 
 impl Filter {
-    /// Reads a `q`, which the query's own encoding was taken from already. Harbor takes a second one from it, so this
-    /// does too.
+    /// Parses a `q` that has been percent-decoded once. Harbor decodes it a second time, so this does too.
     ///
     /// # Errors
-    /// 400 for what is no `q`, or a longer one than is worth reading.
+    /// 400 for an invalid or overlong `q`.
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let mut terms: Vec<(String, Pattern)> = Vec::new();
         if text.is_empty() {
@@ -77,7 +76,7 @@ impl Filter {
         if text.len() > MAX_LENGTH {
             return Err(error::bad_request(format!("q may have at most {MAX_LENGTH} bytes")));
         }
-        // A plus the first decoding left is one: media types have them.
+        // A plus that survived the first decoding is literal: media types have them.
         let kept = text.replace('+', "%2B");
         let decoded = query::decode(&kept);
         let text = decoded.as_deref().unwrap_or(text);
@@ -99,7 +98,7 @@ impl Filter {
         Ok(Self(terms))
     }
 
-    /// What is wanted of `key`, for what a handler finds by other means than looking at each item.
+    /// The pattern for `key`, for handlers that filter without scanning each item.
     pub(crate) fn get(&self, key: &str) -> Option<&Pattern> {
         self.0.iter().find(|(name, _)| name == key).map(|(_, pattern)| pattern)
     }
@@ -114,14 +113,14 @@ impl Filter {
         self.0.is_empty()
     }
 
-    /// Whether an item is wanted. `field` gives its properties by name; `None`: there is no such property.
+    /// Whether an item matches. `field` gives its properties by name; `None`: there is no such property.
     pub(crate) fn matches<'a>(&self, mut field: impl FnMut(&str) -> Option<Field<'a>>) -> bool {
         self.0.iter().all(|(key, pattern)| field(key).is_none_or(|field| pattern.accepts(field)))
     }
 }
 
 impl Pattern {
-    /// Whether a property is as wanted.
+    /// Whether a property matches.
     pub(crate) fn accepts(&self, field: Field<'_>) -> bool {
         match self {
             Self::Exact(wanted) => equals(field, wanted),
@@ -149,7 +148,7 @@ fn equals(field: Field<'_>, wanted: &str) -> bool {
     }
 }
 
-/// How a property stands to a value; `None` when the two can't be compared.
+/// Compares a property with a value; `None` when the two can't be compared.
 fn order(field: Field<'_>, value: &str) -> Option<std::cmp::Ordering> {
     match field {
         Field::Text(held) => Some(held.cmp(value)),
@@ -174,7 +173,7 @@ fn contains(field: Field<'_>, wanted: &str) -> bool {
     }
 }
 
-/// A truth value, as clients in any language write it.
+/// Parses a boolean, as clients in any language write it.
 pub(crate) fn flag(text: &str) -> Option<bool> {
     let is = |words: [&str; 3]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
     match (is(["true", "t", "1"]), is(["false", "f", "0"])) {
@@ -184,7 +183,7 @@ pub(crate) fn flag(text: &str) -> Option<bool> {
     }
 }
 
-/// A time in text, UTC, in milliseconds since 1970.
+/// Parses a UTC time to milliseconds since 1970.
 pub(crate) fn time(text: &str) -> Option<i64> {
     let bare = text.strip_suffix('Z').unwrap_or(text).replacen(' ', "T", 1);
     let at = OffsetDateTime::parse(&format!("{bare}Z"), &Rfc3339).ok()?;
@@ -232,10 +231,10 @@ pub(crate) struct SortKey {
     pub(crate) descending: bool,
 }
 
-/// Reads a `sort`. Keys a list does not know are for it to pass over, as Harbor does.
+/// Parses a `sort`. Each list ignores the keys it does not know, as in Harbor.
 ///
 /// # Errors
-/// 400 for a longer one than is worth reading.
+/// 400 if it is too long.
 pub(crate) fn sort(text: &str) -> Result<Vec<SortKey>, Error> {
     let keys: Vec<_> = text.split(',').filter(|key| !key.is_empty()).take(MAX_TERMS + 1).collect();
     if text.len() > MAX_LENGTH || keys.len() > MAX_TERMS {
@@ -248,14 +247,14 @@ pub(crate) fn sort(text: &str) -> Result<Vec<SortKey>, Error> {
     Ok(keys.into_iter().map(key).collect())
 }
 
-/// Everything a client said about the list it wants.
+/// The filter, order and page of a list request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ListQuery {
-    /// Which items.
+    /// The filter.
     pub(crate) filter: Filter,
-    /// In what order; empty: the list's own.
+    /// The order; empty: the list's default.
     pub(crate) sort: Vec<SortKey>,
-    /// Which of them.
+    /// The page.
     pub(crate) page: super::paged::Page,
 }
 

@@ -29,7 +29,7 @@ pub(super) async fn ping(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ask::json(&RegistryPingResp { proxy })
 }
 
-/// What a rule that pulls from the registry can have. The id 0 is this registry, as the source of a push rule.
+/// Returns the options of a rule that pulls from the registry. The id 0 is this registry, as the source of a push rule.
 pub(super) fn info(ask: &Ask<'_>) -> Result<Response, Error> {
     if ask.matched.param("id") == Some("0") {
         return Ask::json(&source_info("harbor", "This registry", &["manual", "scheduled", "event_based"]));
@@ -59,7 +59,7 @@ fn source_info(kind: &str, about: &str, triggers: &[&str]) -> RegistryInfo {
     }
 }
 
-/// The public registries, by the kind they are of.
+/// The public registries, by kind.
 fn providers() -> RegistryProviderInfos {
     let mut providers = RegistryProviderInfos::new();
     for preset in PRESETS.iter().filter(|preset| preset.kind != "docker-registry") {

@@ -1,4 +1,4 @@
-//! How far the sites are with the replication policies, and their start by hand.
+//! The sites' progress with replication policies, and manual starts.
 
 use wire::replication_status::ReplicationStatus;
 

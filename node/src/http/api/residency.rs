@@ -22,7 +22,7 @@ const OF_ANY_PROJECT: [&str; 3] = ["ListVulnerabilities", "getSecuritySummary", 
 /// The operation that quotes content of the projects that its query names.
 const SEARCH: &str = "searchContent";
 
-/// Refuses a read that a site outside the regions has forwarded. Each site on the way asks this for the one before it.
+/// Refuses a read that a site outside the regions has forwarded. Each site on the route checks the one before it.
 pub(super) fn check(call: &Call, matched: &Matched) -> Result<(), Error> {
     // A caller without the route's permission learns nothing about policies.
     check_regions(call, matched).map_err(|confined| Ask::access(call, matched).err().unwrap_or(confined))
@@ -44,7 +44,7 @@ fn check_regions(call: &Call, matched: &Matched) -> Result<(), Error> {
     if !quotes_content || (path.is_none() && !OF_PROJECT.contains(&operation)) {
         return Ok(());
     }
-    // What the caller may not see is refused later, like anything that does not exist.
+    // A project hidden from the caller is rejected later, like one that does not exist.
     let key = matched.project(call.headers())?;
     let project = call.gate().visible(&call.principal, |seen| match key? {
         ProjectKey::Name(name) => seen.project(&name.parse().ok()?).cloned(),
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn every_answer_that_quotes_content_is_kept_within_its_regions() {
-        // People wrote the exceptions, and the certificate is the node's.
+        // Users wrote the exceptions, and the certificate is the node's.
         const NO_CONTENT: [&str; 3] = ["listExceptions", "getException", "getCert"];
         // A bundle is never forwarded.
         for route in table::all().iter().filter(|route| quotes_content(route) && route.operation != "exportBundle") {

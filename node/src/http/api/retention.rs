@@ -23,7 +23,7 @@ use crate::policy::{Permission, ProjectPermit, Verb};
 use crate::registry::governed::{GovernedResource as _, ImmutableRuleKind};
 use crate::registry::retention::{PreviewQuery, RetentionError, retention_templates};
 
-/// How many images a dry run lists by default, and at most.
+/// The default and the maximum number of images that a dry run lists.
 const LISTED: (u64, u64) = (1000, 20_000);
 
 const PREVIEW: &[Param] = &[

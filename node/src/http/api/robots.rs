@@ -1,4 +1,4 @@
-//! Robots, and what they can be given.
+//! Handlers for robots and their permissions.
 
 pub(super) mod why;
 
@@ -53,7 +53,7 @@ fn permit(ask: &Ask<'_>, action: Verb, project: Option<&ProjectKey>) -> Result<R
     })
 }
 
-/// The robot of the path, for those who may do this with it; for others there is none.
+/// The robot in the path, if the caller may perform this action on it; otherwise it is not found.
 fn existing(ask: &Ask<'_>, action: Verb) -> Result<(RobotPermit, RobotEntry), Error> {
     ask.logged_in()?;
     ask.call.gate().permit_robot(ask.principal(), action, id(ask, "robot_id")?).map_err(|denied| match denied {
@@ -121,7 +121,7 @@ fn asked_project(asked: &ListQuery) -> Result<Option<ProjectKey>, Error> {
     }
 }
 
-/// A robot, and the names it answers to in `q`.
+/// A robot, and the names that match it in `q`.
 struct Row {
     robot: RobotEntry,
     full: String,
@@ -142,7 +142,7 @@ pub(super) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
             let stored = full.strip_prefix(&prefix).unwrap_or(&full).to_owned();
             Row { robot: Arc::clone(robot), full, stored }
         });
-        // A name is wanted in any of its spellings.
+        // A name matches in any of its spellings.
         let name = asked.filter.get("name").or_else(|| asked.filter.get("Name"));
         let spellings = |row: &Row, wanted: &Pattern| {
             [&*row.full, &*row.stored, &*row.robot.is.name].into_iter().any(|name| wanted.accepts(Field::Text(name)))
@@ -198,7 +198,7 @@ fn field<'r>(entry: &'r RobotEntry, key: &str) -> Option<Field<'r>> {
     })
 }
 
-/// What is to be given, as the wire has it.
+/// Parses the requested permissions from their API form.
 fn gifts(permissions: &[RobotPermission]) -> Result<Vec<RequestedPermission>, Error> {
     let mut gifts = Vec::new();
     for RobotPermission { kind, namespace, access } in permissions {
@@ -231,7 +231,7 @@ fn gifts(permissions: &[RobotPermission]) -> Result<Vec<RequestedPermission>, Er
     Ok(gifts)
 }
 
-/// Days to live: -1 is for ever.
+/// Parses a lifetime in days; -1 is unlimited.
 fn days(duration: i64) -> Result<Option<u32>, Error> {
     match duration {
         -1 => Ok(None),
@@ -254,7 +254,7 @@ fn only_project(permissions: &[RobotPermission]) -> Result<ProjectKey, Error> {
     }
 }
 
-/// Who lacks what they would give is told so in Harbor's word.
+/// Maps the refusal to delegate a missing permission to Harbor's error code.
 fn given(error: crate::directory::DirectoryError) -> Error {
     if let crate::directory::DirectoryError::Refused(why) = error {
         return error::denied(why);

@@ -16,17 +16,17 @@ pub(crate) use crate::policy::ProjectKey;
 use crate::policy::{Permission, Resource, Verb};
 use crate::registry::governed::KindSpec;
 
-/// What all paths begin with.
+/// The prefix of all paths.
 pub(crate) const PREFIX: &str = "/api/v2.0";
 
-/// The segments that name a project: by its name, and by that or its number.
+/// The segments that name a project: by name, and by name or id.
 const PROJECT: &str = "project_name";
 const PROJECT_KEY: &str = "project_name_or_id";
 
 /// Says whether the project segment is a name although it has only digits.
 const X_IS_RESOURCE_NAME: &str = "x-is-resource-name";
 
-/// What it takes to use a route.
+/// The authorization that a route requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
     /// Nothing: not even a login.
@@ -39,7 +39,7 @@ pub(crate) enum Need {
     System(Permission),
     /// A right in the project of the path.
     Project(Permission),
-    /// One of several; the handler asks the gate itself.
+    /// One of several; the handler authorizes the request itself.
     Handler,
 }
 
@@ -61,10 +61,10 @@ pub(crate) fn of<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
     generator.subschema_for::<T>()
 }
 
-/// An object of texts.
+/// An object of strings.
 pub(crate) type Words = BTreeMap<String, String>;
 
-/// What a parameter of the query holds.
+/// The type of a query parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Holds {
     /// Any text.
@@ -75,7 +75,7 @@ pub(crate) enum Holds {
     Flag,
 }
 
-/// What of a project an input of a request names.
+/// The kind of project resource that a request input names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Names {
     /// Nothing of any project.
@@ -88,20 +88,20 @@ pub(crate) enum Names {
     Account,
 }
 
-/// Where a body names projects: keys with a slash between them, `*` for each of a list.
+/// The paths at which a body names projects: keys separated by slashes, with `*` for each element of a list.
 pub(crate) type Places = &'static [&'static str];
 
 /// A body that names no project.
 pub(crate) const NO_PROJECT: Places = &[];
 
-/// What a site that is not for all projects may hand on of a route.
+/// The requests to a route that a site without all projects may forward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reach {
-    /// Nothing: it speaks of what it does not name.
+    /// None: the route reveals projects that the request does not name.
     Nothing,
-    /// All of it: every site knows what it speaks of.
+    /// All: every site already knows the route's data.
     Everything,
-    /// What is about the projects it names, when the site is for all of those.
+    /// Those that name only projects which the site holds.
     Named,
 }
 
@@ -130,16 +130,16 @@ impl Param {
         Self { name, holds: Holds::Number, required: false, names }
     }
 
-    /// A truth value that may be absent.
+    /// An optional boolean.
     pub(crate) const fn flag(name: &'static str) -> Self {
         Self { name, holds: Holds::Flag, required: false, names: Names::Nothing }
     }
 }
 
-/// How a list is asked for.
+/// The list parameters that a route takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Listing {
-    /// It is no list.
+    /// It is not a list.
     No,
     /// By `page` and `page_size`.
     Pages,
@@ -147,10 +147,10 @@ pub(crate) enum Listing {
     Queried,
 }
 
-/// What comes back when all went well.
+/// The body of a successful response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Answer {
-    /// A status alone.
+    /// No body.
     Empty,
     /// An object.
     Json(SchemaOf),
@@ -213,18 +213,18 @@ pub(crate) struct RouteSpec {
     pub(crate) params: &'static [Param],
     pub(crate) last_param: Option<Param>,
     pub(crate) listing: Listing,
-    /// Whether much may have to be looked through for the answer: see [`crate::http::surveys`].
+    /// Whether the response may need a long scan: see [`crate::http::surveys`].
     pub(crate) surveys: bool,
     pub(crate) body: Option<SchemaOf>,
-    /// Where the body names projects.
+    /// The paths at which the body names projects.
     pub(crate) places: Places,
     reach: Option<Reach>,
     /// The governed kind of the route, if each of its items belongs either to a project or to the system.
     pub(crate) scoped_kind: Option<&'static KindSpec>,
     pub(crate) answer: Answer,
-    /// Whether all went well is 201 with `Location`, not 200.
+    /// Whether success is 201 with `Location`, not 200.
     pub(crate) created: bool,
-    /// Whether it is 202: the work goes on.
+    /// Whether success is 202, because the work continues.
     accepted: bool,
 }
 
@@ -275,7 +275,7 @@ impl RouteSpec {
         self
     }
 
-    /// Has one more truth value in its query.
+    /// Adds one more boolean query parameter.
     pub(crate) const fn with_flag(mut self, name: &'static str) -> Self {
         self.last_param = Some(Param::flag(name));
         self
@@ -288,13 +288,14 @@ impl RouteSpec {
         self
     }
 
-    /// Speaks of what every site knows: people, groups and roles.
+    /// Marks a route about data that every site knows: users, groups and roles.
     pub(crate) const fn of_all_sites(mut self) -> Self {
         self.reach = Some(Reach::Everything);
         self
     }
 
-    /// Speaks of deleted or later projects with the name in its path. A site that holds the present one does not hold those.
+    /// Marks a route about deleted or later projects with the name in its path. A site that holds the present one does
+    /// not hold those.
     pub(crate) const fn of_namesakes(mut self) -> Self {
         self.reach = Some(Reach::Nothing);
         self
@@ -305,19 +306,19 @@ impl RouteSpec {
         self.reach == Some(Reach::Nothing)
     }
 
-    /// Speaks of the projects its inputs name and of nothing else, though none is in its path.
+    /// Marks a route that is only about the projects its inputs name, though none is in its path.
     pub(crate) const fn of_named(mut self) -> Self {
         self.reach = Some(Reach::Named);
         self
     }
 
-    /// Speaks of the project of the item in its path, or else of the one that `scope` and `project_id` name.
+    /// Marks a route about the project of the item in its path, or else the one that `scope` and `project_id` name.
     pub(crate) const fn of_scoped_kind(mut self, kind: &'static KindSpec) -> Self {
         self.scoped_kind = Some(kind);
         self.of_named()
     }
 
-    /// What a site that is not for all projects may hand on. What the table does not say otherwise it may not.
+    /// The requests that a site without all projects may forward. The default is none.
     pub(crate) fn reach(&self) -> Reach {
         let has_project = || self.variables().any(|name| matches!(name, PROJECT | PROJECT_KEY));
         match self.reach {
@@ -348,7 +349,7 @@ impl RouteSpec {
         self.surveys()
     }
 
-    /// Looks through much, as every list does.
+    /// Marks a route that may need a long scan, as every list does.
     pub(crate) const fn surveys(mut self) -> Self {
         self.surveys = true;
         self
@@ -394,7 +395,7 @@ pub(super) fn variable(segment: &'static str) -> Option<&'static str> {
     segment.strip_prefix('{')?.strip_suffix('}')
 }
 
-/// A route and what its variable segments hold.
+/// A route and the values of its variable segments.
 #[derive(Clone, Debug)]
 pub(crate) struct Matched {
     pub(crate) route: &'static Route,
@@ -402,7 +403,7 @@ pub(crate) struct Matched {
 }
 
 impl Matched {
-    /// What the segment `{name}` holds, decoded. It is any text: a handler parses it.
+    /// The decoded value of the segment `{name}`. It is unvalidated text, which a handler parses.
     pub(crate) fn param(&self, name: &str) -> Option<&str> {
         self.params.iter().find(|(n, _)| *n == name).map(|(_, value)| value.as_str())
     }
@@ -410,7 +411,7 @@ impl Matched {
     /// The number in the segment `{name}`.
     ///
     /// # Errors
-    /// 422 for anything that is no positive number.
+    /// 422 unless it is a positive number.
     pub(crate) fn id(&self, name: &str) -> Result<i64, Error> {
         let text = self.param(name).unwrap_or_default();
         digits(text).ok_or_else(|| error::unprocessable(format!("{name} in path must be a positive number")))
@@ -419,7 +420,7 @@ impl Matched {
     /// The project of the path; `None` when it has none.
     ///
     /// # Errors
-    /// 422 for an `X-Is-Resource-Name` that is no truth value.
+    /// 422 for an `X-Is-Resource-Name` that is not a boolean.
     pub(crate) fn project(&self, headers: &HeaderMap) -> Result<Option<ProjectKey>, Error> {
         if let Some(name) = self.param(PROJECT) {
             return Ok(Some(ProjectKey::Name(name.to_owned())));
@@ -443,7 +444,7 @@ fn digits(text: &str) -> Option<i64> {
     if plain && !text.starts_with('0') { text.parse().ok() } else { None }
 }
 
-/// The status of an answer when all went well.
+/// The status of a successful response.
 pub(crate) fn status(route: &Route) -> StatusCode {
     match (route.created, route.accepted) {
         (true, _) => StatusCode::CREATED,

@@ -1,4 +1,4 @@
-//! Paths: each resource has one, and any text is judged.
+//! Tests of paths: each resource has exactly one, and arbitrary text is handled.
 
 use std::collections::BTreeSet;
 

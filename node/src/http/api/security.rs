@@ -1,4 +1,4 @@
-//! What gates say of images, denied digests, and tags that wait.
+//! Handlers for gate results, denied digests and held tags.
 
 use protocol::{Digest, Tag};
 use wire::security::{DenialReq, DeniedDigest, GateDryRun, HeldTagInfo, ImageAdmission};

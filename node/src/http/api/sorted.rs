@@ -1,12 +1,12 @@
-//! Pages of what is held in memory, as `q` and `sort` ask for them. Pure.
+//! Filtering, sorting and paging of in-memory lists by `q` and `sort`.
 
 use std::cmp::Ordering;
 
 use super::paged::Paged;
 use super::q::{Field, ListQuery};
 
-/// The page of those `items` that are wanted, in the order that is wanted; equals, and all when no order is, as they
-/// come. `field` gives an item's properties by name; a key it does not know is passed over.
+/// Returns the requested page of the matching `items`, with a stable sort. `field` gives an item's properties by name;
+/// unknown keys are ignored.
 pub(crate) fn page<T>(
     asked: &ListQuery,
     items: impl Iterator<Item = T>,

@@ -1,4 +1,4 @@
-//! What this node is, how it is set, and the document of this interface.
+//! Handlers for system information, configuration and the OpenAPI document.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use crate::registry::ConfigurationError;
 
 /// The version of this program.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The version of Harbor's interface that is followed, and of what: clients look at what comes first.
+/// The version of Harbor's API that is implemented, with a product suffix. Clients read the first part.
 const FOLLOWS: &str = "v2.15.0-portolan";
 
 pub(super) fn get_ping() -> Result<Response, Error> {
@@ -46,7 +46,7 @@ pub(super) fn get_openapi() -> Result<Response, Error> {
     Ask::json(&openapi::document(VERSION))
 }
 
-/// Whether the parts are well, without saying more to strangers than that.
+/// Reports whether each component is healthy, without revealing more to anonymous callers.
 pub(super) fn health(call: &Call) -> Result<Response, Error> {
     let parts = &call.app.parts;
     let (full, audit) = call.registry().condition();
@@ -71,7 +71,7 @@ pub(super) fn info(call: &Call) -> Result<Response, Error> {
     let mut info = GeneralInfo {
         auth_mode: text("auth_mode"),
         primary_auth_mode: flag("primary_auth_mode"),
-        // A visitor has no password with which another site could forward the request.
+        // An anonymous caller has no password with which another site could forward the request.
         self_registration: flag("self_registration").map(|is_on| is_on && call.registry().site().administers()),
         banner_message: text("banner_message"),
         oidc_provider_name: text("oidc_name"),
@@ -111,7 +111,7 @@ pub(super) async fn statistics(ask: &Ask<'_>) -> Result<Response, Error> {
     })
 }
 
-/// How long this node's tokens are good, in minutes, the last one begun.
+/// The lifetime of this node's tokens in minutes, rounded up.
 fn token_minutes(call: &Call) -> i64 {
     i64::try_from(call.authenticator().token_ttl().as_secs().div_ceil(60)).unwrap_or(i64::MAX)
 }

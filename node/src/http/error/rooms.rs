@@ -1,6 +1,6 @@
-//! What a client is told of the errors of the rooms: the one place where they become status codes.
+//! The one place where the errors of other modules become status codes and messages.
 //!
-//! Matches here are exhaustive: a new error of a room does not compile until someone has decided what a client is told.
+//! Matches here are exhaustive, so a new error does not compile until its response is chosen.
 
 use std::time::Duration;
 
@@ -31,11 +31,11 @@ use storage::meta::MetaError;
 use storage::store::StoreError;
 use storage::uploads as staging;
 
-/// Most pieces of missing content named in one answer.
+/// Most missing items named in one response.
 const MAX_MISSING: usize = 64;
 
 impl Error {
-    /// Credentials that made no principal. What would help depends on what was asked for.
+    /// Converts an authentication failure. The challenge depends on the request.
     #[must_use]
     pub fn authentication(error: AuthError, challenge: Challenge) -> Self {
         match error {
@@ -49,7 +49,7 @@ impl Error {
         }
     }
 
-    /// An upload that did not go on; the session's place is told where the client can use it.
+    /// Converts an upload failure, with the session's offset where the client can use it.
     #[must_use]
     pub fn upload(error: UploadError, repository: &RepositoryName) -> Self {
         match error {
@@ -70,13 +70,13 @@ impl Error {
         }
     }
 
-    /// What another registry did not give; `absent` is the code of what it does not have.
+    /// Converts an upstream failure; `absent` is the code for content that the upstream does not have.
     fn mirror(error: MirrorError, absent: &'static str) -> Self {
         let seconds =
             |wait: Option<Duration>| wait.map_or(10, |wait| u32::try_from(wait.as_secs()).unwrap_or(u32::MAX));
         let message = error.summary();
         match &error {
-            // Many registries refuse what is not there.
+            // Many registries deny access to content that does not exist.
             MirrorError::Absent(_)
             | MirrorError::NotTaken(_)
             | MirrorError::Pinned
@@ -267,7 +267,7 @@ impl From<Box<PullRefusal>> for Error {
 impl From<FetchError> for Error {
     fn from(error: FetchError) -> Self {
         match &error {
-            // What was not found anywhere is unknown: by what name it was asked for, the message says.
+            // Content found nowhere is unknown; the message gives the requested name.
             FetchError::Absent => Self::absent("BLOB_UNKNOWN", error.to_string()),
             FetchError::Unreachable(_) | FetchError::Wrong(_) => Self::unavailable(
                 10,

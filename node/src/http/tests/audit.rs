@@ -1,4 +1,4 @@
-//! What the audit log tells over HTTP, and purging it.
+//! Reading the audit log over HTTP, and purging it.
 
 use serde_json::{Value, json};
 
@@ -219,7 +219,7 @@ async fn a_purge_that_is_stopped_in_time_removes_nothing() {
     assert_eq!(edge.send("PUT", &at, "", b"").await.status, 401);
     assert_eq!(edge.admin("PUT", &at, "", b"").await.status, 200);
     assert_eq!(edge.admin("PUT", &at, "", b"").await.status, 200, "once more is no harm");
-    // Only so many wait, and who asks for one more is told so.
+    // The queue is bounded, and a request beyond it is refused.
     let mut statuses = Vec::new();
     while statuses.len() < 100 && !statuses.contains(&429) {
         statuses.push(begin().await.status);
@@ -261,7 +261,7 @@ async fn a_project_made_again_shows_its_new_administrators_nothing_of_the_one_be
     assert_eq!(gone.status, 200, "{gone:?}");
     assert_eq!(make().await, 201);
     assert_eq!(log().await, ["create shop"], "and not the end of the one before");
-    // Who asks of everything still finds both.
+    // A query over the whole log still finds both.
     let all = edge.admin("GET", "/api/v2.0/auditlog-exts?q=resource=shop", "", b"").await.json();
     assert_eq!(all.as_array().unwrap().len(), 3, "{all}");
 }

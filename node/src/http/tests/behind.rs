@@ -1,4 +1,4 @@
-//! A node behind a proxy that ends TLS: what it tells clients, and for whom it takes them.
+//! A node behind a proxy that terminates TLS: its responses, and how it identifies clients.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! Bodies of requests: bounded, read once their sender is let in, and never waited for for ever.
+//! Request bodies: bounded, read only after their sender is authorized, and subject to timeouts.
 
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ async fn a_refusal_reaches_one_who_is_still_sending() {
     let mut stream = edge.connect().await;
     let head = "PUT /v2/a/b/manifests/x HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n";
     stream.write_all(head.as_bytes()).await.unwrap();
-    // The refusal is there by now, and the whole body is sent before it is looked at, as simple clients do.
+    // The refusal has arrived by now, and the whole body is sent before it is read, as simple clients do.
     stream.readable().await.unwrap();
     for _ in 0..10 {
         stream.write_all(&[b'x'; 100_000]).await.unwrap();
@@ -90,7 +90,7 @@ async fn one_who_waits_for_100_continue_gets_it_once_let_in() {
     assert_eq!(Answer::read(&rest).status, 201);
 }
 
-/// Whatever is put into a project with a body, by one who was let in before it came.
+/// Covers each request that writes to a project and is authorized before its body arrives.
 #[tokio::test]
 async fn what_was_sent_to_a_project_that_is_gone_is_not_put_into_another_of_its_name() {
     let edge = Edge::start().await;
@@ -144,8 +144,8 @@ async fn a_body_that_stalls_ends_its_request() {
     assert_eq!(edge.admin("PATCH", &location, "", b"abc").await.status, 202);
 }
 
-/// Waits for an answer, and sends one more byte each time none has come for a while, well within the time one piece
-/// may take; whether the answer is 408 before 25 bytes.
+/// Waits for a response, sending one more byte at intervals well within the chunk timeout. Returns whether a 408
+/// arrives before 25 bytes.
 async fn trickled(edge: &Edge, head: String) -> bool {
     let mut stream = edge.connect().await;
     stream.write_all(head.as_bytes()).await.unwrap();
@@ -184,7 +184,7 @@ async fn who_lost_a_right_while_sending_a_body_does_nothing_by_it() {
     let undelete = serde_json::json!({ "repository": "shop/app", "tag": "1" });
     let label = serde_json::json!({ "name": "hers", "scope": "g" });
     for (method, target, body, kept) in [
-        // For administrators, over the system, and one whose handler asks itself.
+        // Routes for administrators, for a system permission, and one whose handler authorizes itself.
         ("POST", "/api/v2.0/mesh/node/undelete", undelete, 404),
         ("PUT", "/api/v2.0/configurations", serde_json::json!({ "session_timeout": 61 }), 200),
         ("POST", "/api/v2.0/labels", label, 201),
@@ -200,7 +200,7 @@ async fn who_lost_a_right_while_sending_a_body_does_nothing_by_it() {
             );
             let mut stream = edge.connect().await;
             stream.write_all(request.as_bytes()).await.unwrap();
-            // She is let in by now: the body is asked for.
+            // She is authorized by now: the server requests the body.
             let mut go = [0; 25];
             stream.read_exact(&mut go).await.unwrap();
             assert_eq!(&go, b"HTTP/1.1 100 Continue\r\n\r\n");
@@ -272,7 +272,7 @@ async fn no_body_is_acted_on_after_its_senders_key_has_ended() {
         stream.write_all(head.as_bytes()).await.unwrap();
         stream.read_exact(&mut start).await.unwrap();
         assert_eq!(edge.admin("DELETE", key.header("location").unwrap(), "", b"").await.status, 200);
-        // The others are answered without their body, mostly because the id 1 is nobody's.
+        // The others are answered without their body, mostly because the id 1 does not exist.
         if &start == b"HTTP/1.1 100 Continue\r\n\r\n" {
             stream.write_all(b"{}").await.unwrap();
             let mut rest = Vec::new();

@@ -1,4 +1,4 @@
-//! Images in the caches of other registries, as people find and delete them. The other registry is a node like this one.
+//! Finding and deleting images in proxy caches. The upstream is a node like this one.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use crate::telemetry::{ProxyNumbers, UpstreamNumbers};
 
 const AT: &str = "/projects/hub/repositories/open%252Fapp";
 
-/// A node whose public project `hub` stands for another one, where `open/app:v1` was pushed.
+/// A node whose public project `hub` proxies another node, where `open/app:v1` was pushed.
 pub(super) async fn hub() -> (Edge, Edge, String) {
     let (far, edge) = (Edge::start().await, Edge::start().await);
     let digest = far.push_image("open/app", Some("v1"), "one").await;
@@ -27,7 +27,7 @@ impl Edge {
         assert_eq!(manifest.status, 200, "{manifest:?}");
         let config = manifest.json()["config"]["digest"].as_str().unwrap().to_owned();
         assert_eq!(self.send("GET", &format!("/v2/{name}/blobs/{config}"), "", b"").await.status, 200);
-        // Who pulls has it before it is kept.
+        // The client gets the content before it is stored.
         while self.fetch.running() > 0 {
             tokio::task::yield_now().await;
         }

@@ -1,6 +1,6 @@
-//! What the ten hot requests cost, in units that do not depend on the machine. A request that costs more than is noted here
-//! fails. Lower a figure when you can; raise one only with the reason in the commit. Bytes allocated have 200 to spare,
-//! because compilers differ in the size of a future.
+//! The costs of the ten hot requests, in units that do not depend on the machine. A request that costs more than is
+//! listed here fails. Lower a figure when you can; raise one only with the reason in the commit. Bytes allocated have
+//! 200 to spare, because compilers differ in the size of a future.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const UNITS: [&str; 5] = ["allocations", "bytes allocated", "locks", "store read
 /// The size of the future of a request, which is copied several times before it runs.
 const FUTURE_BYTES: usize = 4864;
 
-/// Who asks.
+/// The caller.
 #[derive(Clone, Copy)]
 enum By {
     Nobody,

@@ -1,4 +1,4 @@
-//! Detours: by two steps nobody gets what they may not get in one, nor learns what they would not be told.
+//! Privilege escalation: two steps give no access or information that one step would not.
 
 use serde_json::{Value, json};
 
@@ -104,7 +104,7 @@ async fn who_fills_a_group_could_have_given_its_roles() {
     assert_eq!(edge.ask(&clerk, "PUT", &crew, json!({ "usernames": [] })).await.status, 200, "who leaves gets nothing");
 }
 
-/// A robot that has of a role what robots can have appoints to that one and to weaker ones.
+/// A robot with a role's permissions, as far as robots can have them, may assign that role and weaker ones.
 #[tokio::test]
 async fn a_robot_appoints_to_what_it_may_do_itself() {
     let edge = Edge::start().await;
@@ -224,7 +224,7 @@ async fn a_person_has_so_many_projects_and_robots_outlive_who_made_them() {
     assert_eq!((gone.status, gone.json()), (200, json!({ "robots": ["robot$one-more+ci"] })));
 }
 
-/// As Python writes truth values, and as another Harbor looks for a blob before it sends it.
+/// Covers Python's spelling of booleans, and another Harbor's check for a blob before it sends it.
 #[tokio::test]
 async fn clients_of_harbor_are_understood() {
     let edge = Edge::start().await;

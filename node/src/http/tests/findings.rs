@@ -102,7 +102,7 @@ async fn an_index_merges_its_images_and_never_scanned_is_not_clean() {
     assert_eq!(each(items, "id"), "CVE-1 CVE-2");
     assert_eq!((&items[0]["artifact_digests"], &items[1]["artifact_digests"]), (&json!([amd, arm]), &json!([amd])));
 
-    // A visitor asks for the older media type, and is not told the site.
+    // An anonymous client requests the older media type, and does not learn the site.
     let (older, list) = (REPORT_TYPES[1], "/projects/open/repositories/a/artifacts?with_scan_overview=true");
     let listed =
         edge.ask(&format!("X-Accept-Vulnerabilities: other, {older}\r\n"), "GET", list, Value::Null).await.json();
@@ -159,7 +159,7 @@ async fn the_search_follows_verdicts_images_and_projects() {
     let image = edge.judged("shop/a", Some("1"), "a", vec![shared()]).await;
     assert_eq!(edge.ids_found("").await, "CVE-1");
     edge.judge_in("shop", "shop/a", &image, vec![finding("CVE-2", "zlib", Severity::Low, 0, "")]).await;
-    // A record of one project has no say about another's images.
+    // A record of one project does not affect another's images.
     edge.judge_in("open", "shop/a", &image, vec![shared()]).await;
     assert_eq!(edge.ids_found("").await, "CVE-2");
     for (method, path, expected) in [

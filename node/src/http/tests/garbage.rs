@@ -1,4 +1,4 @@
-//! Garbage collection as it is asked for: what untagged images are, and what may be said of them.
+//! Garbage collection requests: which images count as untagged, and the parameters about them.
 
 use std::time::Duration;
 

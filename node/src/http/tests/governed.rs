@@ -1,4 +1,4 @@
-//! What holds for every governed kind, shown with the example in its description. The permission matrix and the privacy
+//! Properties of every governed kind, tested with the example in its description. The permission matrix and the privacy
 //! tests create their items with the helpers here.
 
 use protocol::record::RecordKind;

@@ -1,4 +1,4 @@
-//! Looking into images, and at what upstreams and projects use.
+//! Image inspection, and the usage of upstreams and projects.
 
 use protocol::Digest;
 use serde_json::{Value, json};

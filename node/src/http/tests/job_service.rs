@@ -54,7 +54,7 @@ async fn harbors_garbage_collection_is_the_job_gc_and_a_dry_run_only_counts() {
     let own = json!({ "when": "12h", "parameters": { "untagged_after": "0ms", "project": "open" } });
     assert_eq!(edge.order("PUT", "/mesh/job-schedules/gc", own).await.status, 200);
     let before = edge.shown_at("/mesh/job-schedules/gc").await;
-    // What a client reads and sends back keeps the interval, the age and the project.
+    // A schedule that a client reads and sends back keeps the interval, the age and the project.
     let shown = edge.shown_at("/system/gc/schedule").await;
     let back = json!({ "schedule": shown["schedule"], "parameters": parameters(&shown) });
     assert_eq!(edge.order("PUT", "/system/gc/schedule", back).await.status, 200);

@@ -1,4 +1,4 @@
-//! Artifacts that are no images: their types, icons, readmes, licences and files.
+//! Artifacts other than images: their types, icons, readmes, licences and files.
 
 use serde_json::{Value, json};
 

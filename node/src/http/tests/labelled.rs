@@ -1,4 +1,4 @@
-//! Labels on artifacts: put on, found by, taken off, and gone with what they were on.
+//! Labels on artifacts: adding, filtering, removing, and deletion with their artifact.
 
 use serde_json::{Value, json};
 
@@ -30,7 +30,7 @@ impl Edge {
         one.json()["labels"].as_array().unwrap().iter().map(|one| one["name"].as_str().unwrap().to_owned()).collect()
     }
 
-    /// How many artifacts a list has.
+    /// The number of artifacts in a list.
     async fn found(&self, query: &str) -> usize {
         let list = self.order("GET", &format!("{AT}?{query}"), Value::Null).await;
         assert_eq!(list.status, 200, "{list:?}");

@@ -1,4 +1,4 @@
-//! What keeps a page current: its session, the history of figures, and the configuration. Events are in `events`.
+//! The data that keeps a page current: its session, metric history, and the configuration. Events are in `events`.
 
 mod events;
 
@@ -21,7 +21,7 @@ impl Edge {
         session
     }
 
-    /// The figures of the last hour, with what was counted until now.
+    /// The metrics of the last hour, including a fresh sample.
     async fn sampled(&self) -> Value {
         self.app.parts.registry.sample_series(self.app.metrics()).await;
         self.order("GET", "/mesh/node/series", Value::Null).await.json()

@@ -1,4 +1,4 @@
-//! The edge over real connections: a server on a loopback port, engines that forget behind it.
+//! Tests of the HTTP server over real connections, on a loopback port with temporary storage.
 
 mod all_robots;
 mod asking;
@@ -83,7 +83,7 @@ use storage::{Health, Room, RoomLimits};
 
 const PASSWORD: &str = "Correct horse 1";
 
-/// A node's edge on a loopback port.
+/// A node's HTTP server on a loopback port.
 struct Edge {
     directory: Arc<Directory>,
     address: std::net::SocketAddr,
@@ -143,12 +143,12 @@ impl Edge {
         Self::at(config, Arc::new(RealClock::new())).await
     }
 
-    /// One whose accounts live by `time`; its connections live by the real one.
+    /// Starts a node whose accounts use the clock `time`; its connections use the real one.
     async fn at(config: Config, time: Arc<dyn Clock>) -> Self {
         Self::open(config, time, false).await
     }
 
-    /// One whose blobs are real files.
+    /// Starts a node whose blobs are real files.
     async fn on_disk(time: Arc<dyn Clock>) -> Self {
         Self::open(Config::default(), time, true).await
     }
@@ -298,7 +298,7 @@ impl Edge {
         self.send(method, target, &format!("{}{headers}", basic()), body).await
     }
 
-    /// Has the audit log take in what waits.
+    /// Drains pending events to the audit log.
     async fn drain(&self) {
         self.app.parts.registry.upkeep_for_tests().audit().drain().await.unwrap();
     }

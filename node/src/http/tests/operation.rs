@@ -1,4 +1,4 @@
-//! What an operator sees: ids, health, numbers, projects, upkeep, and the socket of the machine.
+//! The operator's view: ids, health, metrics, projects, maintenance, and the local socket.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

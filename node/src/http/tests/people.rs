@@ -1,4 +1,4 @@
-//! People, groups and roles: how accounts are made, what ends with them, and why someone may or may not.
+//! Users, groups and roles: creating and deleting accounts, and explanations of access.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Robots: what they may, how long, and that nobody gives them more than they have.
+//! Robots: their permissions and lifetime, and that nobody delegates more than they have.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub(super) fn robot(level: &str, name: &str, days: i64, permissions: &[Value]) -
     json!({ "name": name, "level": level, "duration": days, "permissions": permissions })
 }
 
-/// Makes one; its number, its name, what it shows.
+/// Creates a robot. Returns its id, name and `Authorization` header.
 pub(super) async fn made(edge: &Edge, wanted: Value) -> (String, String, String) {
     let answer = edge.order("POST", "/robots", wanted).await;
     let id = number(&answer);

@@ -12,7 +12,7 @@ use storage::meta::{Act, ActorOrigin};
 const THEIRS: &str = "Deck-Hand-4711";
 
 impl Edge {
-    /// Makes an account that may nothing yet.
+    /// Creates an account without rights.
     pub(super) async fn person(&self, name: &str) {
         let verifier = self.app.parts.authenticator.new_verifier(&ClientSecret::new(THEIRS), None).await.unwrap();
         let profile = Profile { email: format!("{name}@example.org"), ..Profile::default() };
@@ -22,7 +22,7 @@ impl Edge {
         directory.change(&act, |draft| draft.create_user(name, &profile, false, verifier.clone())).await.unwrap();
     }
 
-    /// As an administrator (`admin`), as nobody (``), or as a person.
+    /// Sends a request as the administrator (`admin`), anonymously (an empty name), or as a user.
     pub(super) async fn by(&self, name: &str, method: &str, target: &str, body: &Value) -> Answer {
         let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         let target = format!("/api/v2.0{target}");
@@ -40,13 +40,13 @@ impl Edge {
         self.by(name, "GET", target, &Value::Null).await
     }
 
-    /// Makes a project; gives back its id.
+    /// Creates a project and returns its id.
     async fn project(&self, name: &str, public: bool) -> u64 {
         let body = json!({ "project_name": name, "public": public });
         located(&self.by("admin", "POST", "/projects", &body).await)
     }
 
-    /// Makes someone a member; gives back the id of the membership.
+    /// Adds a member and returns the id of the membership.
     pub(super) async fn member(&self, project: &str, name: &str, role: u32) -> u64 {
         let body = json!({ "role_id": role, "member_user": { "username": name } });
         located(&self.by("admin", "POST", &format!("/projects/{project}/members"), &body).await)
@@ -271,7 +271,7 @@ async fn a_role_is_given_by_who_administers_the_project_or_may_as_much() {
     }
     edge.project("shop", false).await;
     let chief = edge.member("shop", "chief", 1).await;
-    // A role of the installation's own that may name members, and little else.
+    // A custom role that may add members, and little else.
     let registry = &edge.app.parts.registry;
     let at = edge.app.parts.clock.now();
     let act = Act { actor: "test".into(), at, request: "test".into(), via: ActorOrigin::default() };
@@ -395,7 +395,7 @@ async fn labels_stand_where_they_were_made() {
     for bad in ["/labels", "/labels?scope=x", "/labels?scope=p"] {
         assert_eq!(edge.get_by("admin", bad).await.status, 400, "{bad}");
     }
-    // What clients send back about its place is not obeyed.
+    // The scope that clients send back is ignored.
     let moved = json!({ "name": "box", "description": "d", "scope": "g", "project_id": 1 });
     assert_eq!(edge.by("eve", "PUT", &format!("/labels/{own}"), &moved).await.status, 200);
     let one = edge.get_by("eve", &format!("/labels/{own}")).await.json();
@@ -439,7 +439,7 @@ async fn a_right_that_ends_while_a_body_is_on_its_way_is_over() {
     );
     let mut stream = edge.connect().await;
     stream.write_all(head.as_bytes()).await.unwrap();
-    // The body is asked for: eve was found to have the right.
+    // The server requests the body, so eve was authorized.
     let mut go_on = [0; 25];
     stream.read_exact(&mut go_on).await.unwrap();
     assert_eq!(&go_on, b"HTTP/1.1 100 Continue\r\n\r\n");

@@ -1,4 +1,4 @@
-//! Which words reach a site that is for some projects alone: for each kind of record, told by a table.
+//! The data that reaches a site with only some projects, listed in a table for each kind of record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use super::Edge;
 use super::asking::{PILOT, number};
 use crate::mesh::roster::SiteRoster;
 
-/// The project that the site is not for.
+/// The project that the site does not hold.
 const SECRET: &str = "merger-with-acme";
 
-/// All words that are said somewhere of somebody or something, beside [`SECRET`].
+/// All marker words that are written into records, besides [`SECRET`].
 const WORDS: [&str; 25] = [
     "zz-key-name",
     "zz-workload-claim",
@@ -46,15 +46,15 @@ const WORDS: [&str; 25] = [
     "zz-denial-reason",
 ];
 
-/// What a site for some projects may read of a kind.
+/// The data of a kind that a site with only some projects may read.
 enum Reach {
     /// These words, each with the reason.
     Words(&'static [(&'static str, &'static str)]),
-    /// Nothing is said of the kind here: why.
+    /// No record of the kind is written here, with the reason.
     Unsaid(&'static str),
 }
 
-/// Each kind has its row. A new one is said in [`say_everything`], with words of its own.
+/// Each kind has its row. A new kind is written in [`say_everything`], with its own marker words.
 const TABLE: &[(RecordKind, Reach)] = &[
     (RecordKind::GRANT, Reach::Unsaid("names sites, and private projects by their scope: `mesh::site`")),
     (RecordKind::REVOCATION, Reach::Unsaid("has keys, places and scopes alone")),
@@ -194,7 +194,7 @@ async fn say_everything(edge: &Edge) {
     edge.say("PUT", "/configurations", json!({ "robot_name_prefix": "zz-setting$" })).await;
 }
 
-/// The mesh of the edge, with a site that is for `shop*` alone; gives back that site's roster.
+/// Adds a site that holds only `shop*` to the node's mesh, and returns that site's roster.
 async fn site_for_shop(edge: &Edge) -> SiteRoster {
     let (root, node) = (NodeSecret::from_seed([7; 32]), NodeSecret::from_seed([8; 32]).key());
     let (over, at) = ([RightExtent::Projects("shop*".into())], Timestamp(1000));

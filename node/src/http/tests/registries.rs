@@ -1,4 +1,4 @@
-//! Registries that content is taken from, and projects that stand for them, as their administrators find them.
+//! Administration of upstream registries and their proxy projects.
 
 use serde_json::{Value, json};
 
@@ -78,7 +78,7 @@ async fn the_password_of_a_registry_is_told_to_nobody_and_stays_with_its_host() 
     assert_eq!(edge.told("PUT", &path, &back).await.status, 200);
     assert_eq!(edge.told("PUT", &path, &json!({ "description": "for all" })).await.status, 200);
     assert_eq!(edge.login_of("hub").await.as_deref(), Some("deck:s3cret-of-the-hub"));
-    // Who may change where it is does not learn the password by that.
+    // The right to change its URL does not reveal the password.
     let moved = json!({ "url": "https://evil.example" });
     assert_eq!(
         edge.told("PUT", &path, &json!({ "url": "https://evil.example", "access_key": "deck" })).await.status,
@@ -94,7 +94,7 @@ async fn the_password_of_a_registry_is_told_to_nobody_and_stays_with_its_host() 
 }
 
 impl Edge {
-    /// By what this node would log in at a registry.
+    /// The credentials that this node would use for a registry.
     async fn login_of(&self, name: &str) -> Option<String> {
         let registry = &self.app.parts.registry;
         let upstream = registry.directory().read_in_test(|book| book.upstreams().named(name).cloned()).unwrap();
@@ -125,14 +125,14 @@ async fn a_project_stands_for_registries_if_an_administrator_says_so() {
     assert_eq!(deleted.status, 412, "{deleted:?}");
     let why = deleted.json().to_string();
     assert!(why.contains("1 project") && !why.contains("mirror"), "{why}");
-    // Its own administrators say how, not for what it stands.
+    // Its own administrators set the proxy options, but not the upstreams.
     edge.member("mirror", "eve", 1).await;
     let pinned = json!({ "metadata": { "proxy_cache_freshness": "pinned" } });
     assert_eq!(edge.by("eve", "PUT", "/projects/mirror", &pinned).await.status, 200);
     assert_eq!(edge.by("eve", "PUT", "/projects/mirror", &json!({ "registries": ["hub"] })).await.status, 403);
     let by_name = json!({ "proxy_upstreams": "1" });
     assert_eq!(edge.by("eve", "POST", "/projects/mirror/metadatas/", &by_name).await.status, 400);
-    // What only a proxy has goes with that.
+    // The proxy settings are removed with the upstreams.
     assert_eq!(edge.told("PUT", "/projects/mirror", &json!({ "registries": [] })).await.status, 200);
     let one = edge.get_by("admin", "/projects/mirror").await.json();
     assert_eq!((one.get("registry_id"), one["metadata"].get("proxy_cache_freshness")), (None, None));

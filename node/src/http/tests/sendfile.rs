@@ -60,7 +60,7 @@ async fn several_ranges_have_their_text_between_them_and_a_truncated_file_breaks
     }
     assert!(rest.starts_with(b"\r\n--") && rest.ends_with(b"--\r\n"));
 
-    // The node has the file open, and believes in its old length.
+    // The node has the file open, and assumes its old length.
     let file = fs::File::options().write(true).open(blob_path(&edge.dir.path("blobs"), &digest)).unwrap();
     file.set_len(2 * BLOCK as u64 + 5).unwrap();
     let answer = edge.send("GET", &target, "", b"").await;

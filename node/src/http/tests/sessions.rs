@@ -1,4 +1,4 @@
-//! Sessions of browsers: how they begin, what a page of another site can't do with them, and how they end.
+//! Browser sessions: log-in, cross-site protection, and their end.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::world::scratch::Scratch;
 
 const FORM: &str = "Content-Type: application/x-www-form-urlencoded\r\n";
 
-/// The log-ins and log-outs the audit log tells of: who, what, whether it was done; the newest first.
+/// The audited log-ins and log-outs, newest first: user, operation and success.
 async fn told(edge: &Edge) -> Vec<(String, String, bool)> {
     edge.drain().await;
     let path = "/api/v2.0/auditlog-exts?q=operation%3D%7Blogin%20logout%7D";
@@ -131,7 +131,7 @@ async fn over_tls(edge: &Edge, request: &str) -> Answer {
     let mut stream = connector.connect(name, edge.connect().await).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut bytes = Vec::new();
-    // Whether the end is said in TLS's own words or not does not matter here.
+    // A missing TLS `close_notify` does not matter here.
     let _ = stream.read_to_end(&mut bytes).await;
     Answer::read(&bytes)
 }

@@ -1,4 +1,4 @@
-//! What a node says of itself, and settings that take effect.
+//! A node's system information, and settings that take effect.
 
 use serde_json::{Value, json};
 

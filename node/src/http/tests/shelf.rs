@@ -1,4 +1,4 @@
-//! Repositories, artifacts and tags as people look at them, and who sees what of them.
+//! Browsing repositories, artifacts and tags, and their visibility.
 
 use protocol::record::governed::{Entity, MemberKey};
 use protocol::{Digest, Timestamp};
@@ -58,7 +58,7 @@ impl Edge {
         self.put_manifest(name, None, MANIFEST, &body).await
     }
 
-    /// A person who is a guest of these parts of projects (`None`: of the whole).
+    /// Creates a user who is a guest of these parts of projects (`None`: of the whole).
     async fn guest(&self, name: &str, parts: &[(&str, Option<&str>)]) {
         let verifier = self.app.parts.authenticator.new_verifier(&ClientSecret::new(SECRET), None).await.unwrap();
         let act = Act { actor: "test".into(), at: Timestamp(5), request: "r".into(), via: Default::default() };
@@ -306,7 +306,7 @@ async fn a_copy_is_whole_can_be_repeated_and_needs_the_right_to_read_its_source(
     ] {
         assert_eq!(edge.admin("POST", &format!("{target}?from={from}"), "", b"").await.status, status, "{from}");
     }
-    // One who may write there and not read here is told what one is told of what is not there.
+    // For a user who may write to the target and not read the source, the source is absent.
     edge.guest("eve", &[("open", None)]).await;
     let maintainer = MemberKey { entity: Entity::User(2), repositories: Some("**".into()) };
     let act = Act { actor: "test".into(), at: Timestamp(6), request: "r".into(), via: Default::default() };
@@ -434,11 +434,11 @@ async fn a_chart_shows_its_values_its_readme_and_what_it_needs() {
     assert_eq!(shown["addition_links"].as_object().unwrap().len(), 3);
     assert_eq!(edge.get(&format!("{at}/0.1.0/additions/build_history")).await.status, 400);
     assert_eq!(edge.get(&format!("{at}/0.1.0/additions/files")).await.status, 200);
-    // What is no archive is nobody's fault of ours.
+    // An invalid archive is not an internal error.
     push("0.2.0", b"no archive".to_vec()).await;
     assert_eq!(edge.get(&format!("{at}/0.2.0/additions/values.yaml")).await.status, 404);
     assert_eq!(edge.get(&format!("{at}/0.2.0/additions/dependencies")).await.status, 200);
-    // One without the file has an empty one, as Harbor says it.
+    // A chart without the file yields an empty one, as in Harbor.
     push("0.3.0", crate::registry::testing::packed(&files[..1])).await;
     let empty = edge.get(&format!("{at}/0.3.0/additions/readme.md")).await;
     assert_eq!((empty.status, empty.body.len()), (200, 0));

@@ -1,4 +1,4 @@
-//! Lists and searches: nothing else waits for them, nobody has all their places, and what is too much is refused.
+//! Lists and searches: nothing else waits for them, no party takes all their slots, and excess load is refused.
 
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -25,7 +25,7 @@ const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 
 type Survey = Pin<Box<dyn Future<Output = Result<Response, Error>> + Send>>;
 
-/// What surveys wait for, each with the whole of its thread, as if the store took so long.
+/// A latch on which surveys block their thread, to simulate a slow store.
 #[derive(Default)]
 struct Go(Mutex<usize>, Condvar);
 
@@ -73,7 +73,7 @@ impl Edge {
         self.send("GET", target, "", b"").await
     }
 
-    /// Pushes so many manifests that speak about one of `open/a`.
+    /// Pushes `count` referrers of a manifest in `open/a`.
     async fn push_accessories(&self, subject: &protocol::Digest, count: usize) {
         let empty = self.push_blob("open/a", b"{}").await;
         let empty = json!({ "mediaType": "application/vnd.oci.empty.v1+json", "digest": empty, "size": 2 });
@@ -87,7 +87,7 @@ impl Edge {
         }
     }
 
-    /// Has surveys of these clients run until `go` lets them end.
+    /// Runs surveys of these clients until `go` lets them end.
     async fn occupy(&self, clients: impl Iterator<Item = u8>, go: &Arc<Go>) {
         for client in clients {
             let survey = survey(&self.app, client, go);
@@ -189,7 +189,7 @@ async fn a_page_of_accessories_is_the_same_part_of_the_list_however_it_is_found(
     let whole = edge.anonymous(at).await.json();
     assert_eq!(whole.as_array().unwrap().len(), 7);
     for (page, part) in [(1, 0..3), (2, 3..6), (3, 6..7), (4, 7..7)] {
-        // The filter takes all of them, and has each looked at.
+        // The filter matches all of them, and forces a scan of each.
         for filter in ["", "&q=type%3Dsubject.accessory"] {
             let answer = edge.anonymous(&format!("{at}?page={page}&page_size=3{filter}")).await;
             let expected = &whole.as_array().unwrap()[part.clone()];

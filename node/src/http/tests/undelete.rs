@@ -1,4 +1,4 @@
-//! Whole projects, deleted at once and brought back, by administrators alone.
+//! Deleting and restoring whole projects, which only administrators may do.
 
 use ground::world::faulty::Call;
 use protocol::Digest;
@@ -119,7 +119,7 @@ impl Edge {
         assert_eq!(self.order("PUT", quota, json!({ "hard": { "storage": bytes } })).await.status, 200);
     }
 
-    /// How many of the four parts of the image a stranger can pull from a repository.
+    /// Counts the image's four parts that an anonymous client can pull from a repository.
     async fn public_parts(&self, repository: &str, image: &Private) -> usize {
         let manifests = image.platforms.iter().map(|digest| format!("manifests/{digest}"));
         let mut served = 0;

@@ -28,22 +28,22 @@ const MAX_INDEXES: usize = 10_000;
 /// A repository with more images and tags is read on the blocking pool.
 const SMALL: u64 = 256;
 
-/// Repositories that are looked at for one page.
+/// Repositories scanned for one page.
 const PAGE: usize = 256;
 
-/// One page of the walk over the repositories that some rule is about.
+/// One page of the repositories that any rule covers.
 #[derive(Clone, Debug, Default)]
 pub struct CoveredRepositories {
     /// The repositories with their projects, by name. It may be empty before the walk has ended.
     pub items: Vec<(Arc<ProjectEntry>, RepositoryName)>,
-    /// Where the next page starts; `None` after the last.
+    /// The cursor of the next page; `None` after the last.
     pub next: Option<RepositoryName>,
 }
 
 /// The images of one repository, newest first by the time at which this site listed them.
 #[derive(Clone, Debug, Default)]
 pub struct RepositoryInventory {
-    /// The images as rules judge them.
+    /// The images in the form that rules evaluate.
     pub images: Vec<PlacedImage>,
     /// For each image, its size with all platforms and its last pull at this site.
     pub views: Vec<ArtifactView>,
@@ -55,7 +55,7 @@ pub(super) fn attached_to(tag: &Tag) -> Option<Digest> {
 }
 
 impl Registry {
-    /// The next repositories that a rule of the view is about, disabled rules included.
+    /// Returns the next repositories that a rule of the view covers, disabled rules included.
     pub async fn covered_repositories(
         &self,
         view: &PlacementView,

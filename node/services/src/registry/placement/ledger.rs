@@ -1,4 +1,4 @@
-//! The parts of many images, each part once, and which sites hold them. It lives for one answer.
+//! A deduplicated table of image parts and the sites that hold them. It lives for one request.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::registry::remote::SMALL_BLOB;
 use crate::registry::{InternalFault, Registry, ShelfError};
 use ground::workers::aside::wait_aside;
 
-/// Most other sites that are asked for one answer, and most digests in all questions together.
+/// Most peers queried for one request, and most digests in all queries together.
 const MAX_SITES_ASKED: usize = 256;
 const MAX_DIGESTS_ASKED: usize = 1_000_000;
 
@@ -25,7 +25,7 @@ pub(super) type PartId = u32;
 /// The parts that a site holds, among those that it was asked about.
 pub(super) type HeldParts = BTreeSet<PartId>;
 
-/// See the module. A part that two projects share has two numbers, because sites answer for one project at a time.
+/// The table of parts. A part that two projects share has two ids, because sites answer for one project at a time.
 #[derive(Debug, Default)]
 pub(super) struct PartLedger {
     parts: Vec<(ScopeId, ImagePart)>,
@@ -64,7 +64,7 @@ impl PartLedger {
         Ok(ids)
     }
 
-    /// The number of a part, which is added if it is new.
+    /// Returns the id of a part, adding the part if it is new.
     pub(super) fn number(&mut self, scope: ScopeId, part: ImagePart) -> PartId {
         *self.ids.entry((scope, part.digest)).or_insert_with(|| {
             self.parts.push((scope, part));
@@ -82,7 +82,7 @@ impl PartLedger {
         self.unmatched.get(image).map(String::as_str)
     }
 
-    /// How many parts it has.
+    /// The number of parts.
     pub(super) fn len(&self) -> usize {
         self.parts.len()
     }
@@ -96,7 +96,7 @@ impl PartLedger {
         self.part(id).is_some_and(|part| !part.is_manifest && part.size > SMALL_BLOB)
     }
 
-    /// The bytes of these parts.
+    /// The total size of these parts in bytes.
     pub(super) fn bytes(&self, ids: impl IntoIterator<Item = PartId>) -> u64 {
         ids.into_iter().filter_map(|id| self.part(id)).fold(0, |sum, part| sum.saturating_add(part.size))
     }
@@ -108,7 +108,7 @@ impl PartLedger {
         images.into_iter().flatten().copied().filter(|id| is_new(*id)).collect()
     }
 
-    /// How much of an image a site holds, by its answer.
+    /// Returns how much of an image a site holds, according to its response.
     pub(super) fn state(&self, image: &[PartId], held: Option<&HeldParts>) -> HeldState {
         let is_own_blob =
             |id: &&PartId| self.part(**id).is_some_and(|part| !part.is_accessory) && self.is_large_blob(**id);
@@ -132,8 +132,9 @@ impl PartLedger {
         by_scope
     }
 
-    /// Asks sites which parts they hold, all at once. `question` gives the parts for a site, which must be of projects
-    /// that it may hold. A site is missing from the result if it is lost, is late, or comes after the bounds.
+    /// Queries sites concurrently for the parts they hold. `question` gives the parts for a site, which must be of
+    /// projects that it may hold. A site is missing from the result if it is unreachable, times out, or exceeds the
+    /// limits.
     pub(super) async fn ask(
         &self,
         registry: &Registry,
@@ -194,7 +195,7 @@ fn those_held(ids: Vec<PartId>, answer: Vec<bool>) -> impl Iterator<Item = PartI
     ids.into_iter().zip(answer).filter_map(|(id, is_held)| is_held.then_some(id))
 }
 
-/// The platforms that several rules want together; none means all.
+/// Returns the union of the platforms of several rules; empty means all.
 pub(super) fn platforms_of<'a>(each: impl IntoIterator<Item = &'a BTreeSet<String>>) -> BTreeSet<String> {
     let each: Vec<_> = each.into_iter().collect();
     if each.iter().any(|platforms| platforms.is_empty()) {

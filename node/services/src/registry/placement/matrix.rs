@@ -1,4 +1,4 @@
-//! The matrix of images and sites: which image is wanted where, and which is held.
+//! The matrix of images and sites, showing where each image is wanted and where it is held.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,26 +23,26 @@ const MAX_ROWS: usize = 100;
 /// Columns of a page.
 const COLUMNS: usize = 50;
 
-/// Which part of the matrix is asked for.
+/// The filters and paging of a matrix request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MatrixQuery<'a> {
     /// The name of a project.
     pub project: Option<&'a str>,
-    /// A part of the repository's name.
+    /// A substring of the repository's name.
     pub repository: Option<&'a str>,
     /// The id of a policy that selects the images.
     pub policy: Option<u32>,
     /// A selector of sites.
     pub site: Option<&'a str>,
-    /// How many of the selected sites are left out.
+    /// The number of selected sites to skip.
     pub site_offset: usize,
-    /// The `next` of the page before.
+    /// The `next` of the previous page.
     pub after: Option<&'a str>,
-    /// The most rows.
+    /// The maximum number of rows.
     pub limit: Option<usize>,
 }
 
-/// The place of an image among the rows of its repository.
+/// The sort key of an image within its repository.
 type RowOrder = (Reverse<Timestamp>, Digest);
 
 fn read_cursor(text: &str) -> Option<(RepositoryName, RowOrder)> {

@@ -1,4 +1,4 @@
-//! Replication policies at this node: the inputs of [`protocol::placement`], and the answers that explain its result.
+//! Replication policies at this node: the inputs of [`protocol::placement`], and the reports that explain its result.
 //! The policies themselves are a governed kind.
 
 mod age;
@@ -20,5 +20,5 @@ pub use parts::{ImagePart, ImageParts};
 pub use view::PlacementView;
 pub(super) use view::UnseenSites;
 
-/// Most tags of an image that an answer names.
+/// Most tags listed for an image in a response.
 const SHOWN_TAGS: usize = 10;

@@ -20,7 +20,7 @@ const MAX_MANIFESTS: usize = 4100;
 /// Most manifests and blobs of one image: more than the largest single manifest names.
 const MAX_PARTS: usize = 32_768;
 
-/// Most platforms of one index that are told apart.
+/// Most distinct platforms of one index.
 pub(in crate::registry) const MAX_PLATFORMS: usize = 32;
 
 /// Stands for all platforms, where an image has no index or its index is not here.
@@ -41,7 +41,7 @@ pub struct ImagePart {
     pub is_here: bool,
 }
 
-/// What an image is made of. Empty if the repository has no such image.
+/// The manifests and blobs of an image. Empty if the repository has no such image.
 #[derive(Clone, Debug, Default)]
 pub struct ImageParts {
     /// Each part once: the image's manifest first, every manifest before its blobs, and accessories last.
@@ -80,10 +80,10 @@ impl ImageParts {
     }
 }
 
-/// The parts of an image by platform, to judge what another site answers about them.
+/// The parts of an image by platform, used to evaluate a peer's response about them.
 #[derive(Clone, Debug, Default)]
 pub(in crate::registry) struct PlatformParts {
-    /// Everything that a pull may ask for.
+    /// Every digest that a pull may request.
     pub(in crate::registry) all: Vec<Digest>,
     by_platform: BTreeMap<String, Vec<Digest>>,
 }
@@ -115,7 +115,7 @@ enum Purpose {
     Placement,
 }
 
-/// What one manifest names.
+/// The references of one manifest.
 #[derive(Default)]
 struct ManifestContents {
     size: u64,
@@ -151,7 +151,8 @@ impl Registry {
         Box::pin(self.walk_image(name, digest, platforms, Purpose::Pull)).await
     }
 
-    /// The same for each platform apart. Without `platforms`: for those of the index, or else for [`ANY_PLATFORM`].
+    /// Returns the pull parts of each platform separately. Without `platforms`: for those of the index, or else for
+    /// [`ANY_PLATFORM`].
     pub(in crate::registry) async fn pull_parts_by_platform(
         &self,
         name: &RepositoryName,
@@ -195,7 +196,7 @@ impl Registry {
         Ok(PlatformParts { all, by_platform: found.into_iter().map(|(name, it)| (name, digests(it))).collect() })
     }
 
-    /// The digests of all that a pull of an image may ask for: all platforms, and no accessories.
+    /// Returns every digest that a pull of an image may request: all platforms, and no accessories.
     pub(in crate::registry) async fn parts_of(
         &self,
         name: &RepositoryName,
@@ -287,7 +288,7 @@ impl Registry {
         Ok(self.mirror.shown(name, digest).await.map_err(ManifestError::from)?.map(|cached| cached.manifest))
     }
 
-    /// What a manifest names, by its bytes or else by its records; `None` if it is not alive.
+    /// Returns the references of a manifest, from its bytes or else from its records; `None` if it is not live.
     async fn contents_of(
         &self,
         name: &RepositoryName,

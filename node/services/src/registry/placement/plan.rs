@@ -1,4 +1,5 @@
-//! The plan of policies, saved or not: what belongs where, what has to move, and what would be pruned.
+//! The plan for saved or proposed policies: the placement of images, the transfers needed, and the data that would be
+//! pruned.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -22,7 +23,7 @@ use crate::registry::{Registry, ShelfError};
 const MAX_PARTS: usize = 500_000;
 const MAX_COPIES: usize = 10_000_000;
 
-/// The longest search for images. Asking the sites comes after it, within the time limit of a list.
+/// Timeout of the search for images. Sites are queried afterwards, within the timeout of a list.
 const SEARCH: Duration = Duration::from_secs(15);
 
 /// Images in the sample, and sites named for each.
@@ -53,7 +54,7 @@ struct Planner<'a> {
     /// The id of the one policy that the plan is about.
     only: Option<u32>,
     now: Timestamp,
-    /// When the search ends, by the monotonic clock.
+    /// The end of the search, on the monotonic clock.
     deadline: Duration,
     ledger: PartLedger,
     forms: Vec<ImageForm>,
@@ -67,10 +68,10 @@ struct Planner<'a> {
 }
 
 impl Registry {
-    /// The work of making a plan. It may take long, so the caller chooses where it runs.
+    /// Returns a future that computes a plan. It may take long, so the caller chooses where it runs.
     ///
     /// # Errors
-    /// [`DirectoryError`]: there is no such policy, or the one of a dry run would be refused.
+    /// [`DirectoryError`]: there is no such policy, or the policy of a dry run is invalid.
     pub fn plan_policies(
         &self,
         permit: &AdminPermit,
@@ -148,7 +149,7 @@ impl<'a> Planner<'a> {
         self.only.is_none_or(|id| id == rule.policy().id)
     }
 
-    /// Whether the plan takes no more images. It then says so.
+    /// Whether the plan has reached a limit. If so, marks it as truncated.
     fn is_full(&mut self) -> bool {
         self.plan.truncated |= self.ledger.len() > MAX_PARTS
             || self.copies > MAX_COPIES

@@ -1,4 +1,4 @@
-//! The rules and the roster of one moment. State: since when this node has had no news of a site.
+//! A snapshot of the rules and the roster. State: the time since which each unseen site has been missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
@@ -18,7 +18,7 @@ use crate::registry::configuration::REPLICATION_GRACE;
 /// The name of a node that is in no mesh.
 const LONE_SITE: &str = "local";
 
-/// The sites of which nothing was heard since this node started, each with the time at which it first missed them.
+/// The sites not seen since this node started, each with the time at which it was first found missing.
 #[derive(Debug, Default)]
 pub(in crate::registry) struct UnseenSites(Mutex<BTreeMap<NodeKey, Duration>>);
 
@@ -57,7 +57,7 @@ impl PlacementView {
         &self.sites
     }
 
-    /// One of them.
+    /// Looks up a site by key.
     #[must_use]
     pub fn site(&self, key: &NodeKey) -> Option<&PlacedSite> {
         self.sites.iter().find(|site| site.key == *key)
@@ -84,7 +84,7 @@ impl PlacementView {
         super::ledger::platforms_of(self.rules_at(site, project, path).iter().map(|rule| &rule.policy().platforms))
     }
 
-    /// The placement of a project. It costs a pass over all sites for each rule, so keep it for all repositories.
+    /// The placement of a project. It costs a pass over all sites for each rule, so reuse it for all repositories.
     #[must_use]
     pub fn for_project<'a>(&'a self, project: &'a ProjectEntry) -> ProjectPlacement<'a> {
         ProjectPlacement::new(project.name.as_str(), self.rules.of_project(project), self.sites_for(project))
@@ -92,7 +92,7 @@ impl PlacementView {
 }
 
 impl Registry {
-    /// The saved policies. Cheap: ask this before [`Registry::placement_view`] where there may be none.
+    /// The saved policies. Cheap: call this before [`Registry::placement_view`] where there may be none.
     #[must_use]
     pub fn placement_rules(&self) -> PlacementRules {
         self.directory.read(|book| book.placement_rules().clone())
@@ -103,7 +103,7 @@ impl Registry {
         self.placement_view_of(self.placement_rules()).await
     }
 
-    /// The same with other rules, for a dry run.
+    /// Builds a view with the given rules, for a dry run.
     pub(super) async fn placement_view_of(&self, rules: PlacementRules) -> PlacementView {
         let roster = self.mesh.records().present();
         let me = roster.me();

@@ -1,4 +1,4 @@
-//! What is probably not meant in a plan, in sentences. It lives for one answer.
+//! Warnings about likely mistakes in a plan. They are collected for one request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +35,7 @@ fn names<'a>(sites: impl Iterator<Item = &'a PlacedSite>) -> String {
     some(sites.map(|site| site.name.as_str()))
 }
 
-/// What a policy names that does not exist, or should not be named.
+/// Returns warnings about names in a policy that do not exist or should not be used.
 fn unknown_names(book: &DirectorySnapshot, project: Option<&ProjectEntry>, policy: &PlacementPolicy) -> Vec<String> {
     let mut found = Vec::new();
     for pattern in &policy.projects {
@@ -57,7 +57,7 @@ fn unknown_names(book: &DirectorySnapshot, project: Option<&ProjectEntry>, polic
     found
 }
 
-/// What is wrong with the sites and regions of a rule.
+/// Returns warnings about the sites and regions of a rule.
 fn about_sites(sites: &[PlacedSite], rule: &PlacementRule) -> Vec<String> {
     let (policy, mut found) = (rule.policy(), Vec::new());
     for selector in &policy.sites {
@@ -96,12 +96,12 @@ impl PlanWarnings {
         self.sentences.push(sentence);
     }
 
-    /// Notes that a rule places an image of a project.
+    /// Records that a rule places an image of a project.
     pub(super) fn note_selected(&mut self, rule: &PlacementRule, project: &ProjectEntry) {
         self.selected.entry(rule.policy().id).or_default().entry(project.scope).or_insert_with(|| project.clone());
     }
 
-    /// Notes an image whose index lacks a platform of the rule.
+    /// Records an image whose index lacks a platform of the rule.
     pub(super) fn note_missing_platform(
         &mut self,
         rule: &PlacementRule,
@@ -114,7 +114,7 @@ impl PlanWarnings {
         self.unmatched.entry((rule.policy().name.clone(), warning.to_owned())).or_default().push(image);
     }
 
-    /// Looks for images of a repository that were pushed where their bytes may not be.
+    /// Finds images of a repository that were pushed outside its allowed regions.
     pub(super) async fn check_pushes(
         &mut self,
         registry: &Registry,

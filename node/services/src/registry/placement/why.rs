@@ -1,4 +1,4 @@
-//! Why an image belongs at some sites and not at others, in words.
+//! Text explanations of an image's placement.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ fn rank_in_words(rule: &PlacementRule, site: &PlacedSite, rank: CopyRank) -> Str
     format!("rank {} of {} {region}, min_copies {}", rank.position, rank.of, rule.policy().min_copies)
 }
 
-/// What a rule says of an image at a site; `None` for a rule of other repositories.
+/// Explains a rule's decision for an image at a site; `None` for a rule of other repositories.
 fn reason(rule: &PlacementRule, site: &PlacedSite, decision: PlacementDecision<'_>) -> Option<PlacementReason> {
     let policy = rule.policy();
     let (wanted, rank, reason) = match decision {
@@ -68,8 +68,8 @@ fn reason(rule: &PlacementRule, site: &PlacedSite, decision: PlacementDecision<'
 }
 
 impl Registry {
-    /// What the policies say of an image at one site or at all, and whether the sites hold it. For a platform's manifest
-    /// or a signature, the answer is about the image that it belongs to.
+    /// Explains the policies' decisions for an image at one site or at all, and whether the sites hold it. For a
+    /// platform's manifest or a signature, it reports on the parent image.
     ///
     /// # Errors
     /// [`ShelfError::UnknownArtifact`]; [`ShelfError::Directory`] for an unknown site, or a proxy cache.
@@ -125,7 +125,7 @@ impl Registry {
             });
             ground::workers::breathe().await;
         }
-        // Where not all sites can be asked, those that should hold the image come first.
+        // If not all sites can be queried, those that should hold the image come first.
         let invited: Vec<NodeKey> = view.sites_for(&project).map(|site| site.key).collect();
         let mut asked: Vec<_> = sites.iter().zip(&shown).map(|(site, shown)| (!shown.wanted, site.key)).collect();
         asked.sort_unstable();

@@ -22,7 +22,7 @@ const MAX_ASKED: usize = 16;
 
 type Batch = Vec<(Digest, Vec<Digest>)>;
 
-/// Groups manifests into questions. A manifest with more blobs than a question takes is left out, and stays.
+/// Groups manifests into requests. A manifest with more blobs than fit into one request is skipped and not pruned.
 fn batches(manifests: BTreeMap<Digest, Vec<Digest>>) -> Vec<Batch> {
     let (mut all, mut blobs) = (Vec::<Batch>::new(), 0);
     for one in manifests.into_iter().filter(|(_, blobs)| blobs.len() <= MAX_KEPT_BLOBS) {
@@ -39,7 +39,7 @@ fn batches(manifests: BTreeMap<Digest, Vec<Digest>>) -> Vec<Batch> {
 }
 
 impl Registry {
-    /// Drops what enough other sites promise to keep.
+    /// Drops the blobs that enough other sites promise to keep.
     pub(super) async fn drop_unwanted(
         &self,
         view: &PlacementView,
@@ -56,7 +56,7 @@ impl Registry {
             tally.promised += (all - manifests.len()) as u64;
             job.log(format!("{name}: manifests kept as promised to another site: {}", all - manifests.len()));
         }
-        // A blob that several manifests share goes with the last of them.
+        // A blob that several manifests share is dropped with the last of them.
         let (mut released, mut since) = (Arc::new(BTreeSet::new()), self.clock.monotonic());
         for batch in batches(manifests) {
             if self.clock.monotonic() > since + PROMISED_FOR / 2 {
@@ -78,7 +78,7 @@ impl Registry {
                 let (sites, released, policy) = (kept_at.join(", "), Arc::clone(&released), unwanted.policy.clone());
                 let (repository, project, act) = (name.clone(), unwanted.scope, job.act());
                 let prune = PruneBlobs { repository, project, manifest, blobs, released, policy, kept_at, act };
-                // The marks last until the transaction has ended, whatever becomes of this job.
+                // The marks last until the transaction has ended, even if this job is cancelled.
                 let (store, marked) = (Arc::clone(&self.store), Arc::clone(&marked));
                 let (pruned, _) = self.scope.run("prune", async move { (store.prune(prune).await, marked) }).await?;
                 let pruned = pruned?;

@@ -18,13 +18,13 @@ use super::{Registry, ShelfError};
 use crate::directory::PlacementRules;
 use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage};
 
-/// Between two runs, unless an administrator sets another schedule.
+/// The interval between runs, unless an administrator sets another schedule.
 const EVERY: Duration = Duration::from_secs(600);
 
-/// For how long a pull keeps an image at a site.
+/// The time for which a pull protects an image from pruning at a site.
 const UNUSED_FOR: Duration = Duration::from_secs(24 * 3600);
 
-/// What pruning keeps in memory.
+/// The in-memory state of pruning.
 #[derive(Debug, Default)]
 pub(super) struct PruneState {
     ledger: tokio::sync::Mutex<promises::KeepLedger>,
@@ -36,11 +36,11 @@ pub(super) struct PruneState {
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct PruneJob {
-    /// What was pulled at this site within this time stays.
+    /// Images pulled at this site within this period are not pruned.
     unused_for: Option<Period>,
 }
 
-/// What a run did, counted in manifests that have layers.
+/// The result of a run, counted in manifests that have layers.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct PruneTally {
     pruned: u64,
@@ -75,7 +75,7 @@ impl JobKind for PruneJob {
         }
         let unused_for = self.unused_for.map_or(UNUSED_FOR, |period| period.0);
         loop {
-            // A run can be long, so each page has the policies of its time.
+            // A run can be long, so the policies are read again for each page.
             let view = registry.placement_view().await;
             let page = registry.covered_repositories(&view, after.as_ref()).await?;
             for (project, name) in &page.items {
@@ -121,7 +121,7 @@ impl JobKind for PruneJob {
 }
 
 impl Registry {
-    /// Asks for a run within the next seconds, for example because the images that are wanted here have changed.
+    /// Requests a run within the next seconds, for example because the images that are wanted here have changed.
     pub(super) fn request_prune(&self) {
         *self.pruning.started_for.lock().unwrap_or_else(PoisonError::into_inner) = PlacementRules::default();
     }

@@ -1,6 +1,6 @@
-//! What this site has promised to keep, and what it is about to drop. The two never overlap.
+//! The blobs that this site has promised to keep, and those it is about to drop. The two sets never overlap.
 //!
-//! That alone protects the last copy, whatever the clocks say. A site marks blobs before it asks for promises and until it
+//! That alone protects the last copy, regardless of clocks. A site marks blobs before it requests promises and until it
 //! has dropped them, so every promise comes from a site that marks later or never. The last site to mark gets none.
 //!
 //! State: [`KeepLedger`]. Promises are local rows; after a restart each lasts its full time again.
@@ -20,14 +20,14 @@ use crate::mesh::hand_over::{HandOverFuture, HandOverRequest};
 use crate::mesh::keep::{CopyKeeper, KeepFuture, KeepRequest, PROMISED_FOR};
 use crate::registry::{InternalFault, Registry};
 
-/// What the names of the rows begin with. The peer's key and the digest follow.
+/// The prefix of the row names. The peer's key and the digest follow.
 const ROWS: &str = "keep/";
 
 /// Most blobs that are promised to one peer, and to all.
 const MAX_FOR_PEER: usize = 8192;
 const MAX_FOR_ALL: usize = 16 * MAX_FOR_PEER;
 
-/// See the module.
+/// The promised blobs and the blobs marked for dropping.
 #[derive(Debug, Default)]
 pub(super) struct KeepLedger {
     is_loaded: bool,
@@ -55,7 +55,7 @@ impl KeepLedger {
         marked
     }
 
-    /// Whether these blobs can be promised: none is marked, and there is room.
+    /// Whether these blobs can be promised: none is marked, and the limits allow it.
     fn admits(&self, peer: &str, blobs: &[Digest]) -> bool {
         let mut marks = self.dropping.iter().filter_map(Weak::upgrade);
         let of_peer = self.promised.get(peer);
@@ -69,7 +69,7 @@ impl KeepLedger {
         self.promised.entry(peer.to_owned()).or_default().extend(blobs.iter().map(|blob| (*blob, now + PROMISED_FOR)));
     }
 
-    /// Forgets the promises that have ended, and returns the names of their rows.
+    /// Removes expired promises, and returns the names of their rows.
     fn expire(&mut self, now: Duration) -> Vec<String> {
         let mut ended = Vec::new();
         for (peer, blobs) in &mut self.promised {
@@ -81,7 +81,7 @@ impl KeepLedger {
 }
 
 impl Registry {
-    /// The ledger, with the stored promises and without those that have ended.
+    /// Locks the ledger, loading stored promises and removing expired ones.
     async fn keep_ledger(&self) -> Result<MutexGuard<'_, KeepLedger>, MetaError> {
         let mut ledger = self.pruning.ledger.lock().await;
         let (meta, now) = (self.store.meta(), self.clock.monotonic());
@@ -113,7 +113,7 @@ impl Registry {
         }
         let (mut ledger, mut given, mut rows) = (self.keep_ledger().await?, Vec::new(), Vec::new());
         for (manifest, blobs) in &request.manifests {
-            // The marks come first: once one is gone, the store shows what was dropped under it.
+            // Check the marks first: once a mark is gone, the store reflects the blobs dropped under it.
             let is_given = ledger.admits(&peer, blobs) && self.holds_pinned(&request, manifest, blobs).await?;
             if is_given {
                 ledger.add(&peer, blobs, self.clock.monotonic());

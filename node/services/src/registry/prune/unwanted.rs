@@ -1,4 +1,4 @@
-//! Which stored layers of a repository no policy wants at this site, and which images a policy selects.
+//! Finds the stored layers of a repository that no policy wants at this site, and the images that a policy selects.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,30 +18,31 @@ use crate::registry::{InternalFault, Registry, ShelfError};
 /// Manifests that are listed at once.
 const PAGE: usize = 256;
 
-/// Most images of a repository among which the forerunners of missing ones are looked for.
+/// Most images of a repository that are searched for the predecessors of missing ones.
 const MAX_FORERUNNERS: usize = 256;
 
-/// What one repository may give up.
+/// The blobs that may be dropped from one repository.
 #[derive(Debug)]
 pub(super) struct UnwantedBlobs {
     pub(super) scope: ScopeId,
     pub(super) repository: RepositoryName,
     /// The name of the policy that prunes.
     pub(super) policy: String,
-    /// How many other sites must promise to keep a manifest.
+    /// The number of other sites that must promise to keep a manifest.
     pub(super) copies: usize,
     /// The blobs to drop, by the manifests that name them.
     pub(super) manifests: BTreeMap<Digest, Vec<Digest>>,
 }
 
-/// The rule by which a site outside the regions gives up what it had before. The rule need not select the site.
+/// Returns the rule under which a site outside the allowed regions evicts its existing content. The rule need not
+/// select the site.
 fn evicting<'a>(placement: &ProjectPlacement<'a>, path: &str) -> Option<&'a PlacementRule> {
     let pruning = placement.rules_of(path).find(|rule| rule.policy().prune);
     pruning.filter(|_| placement.rules_of(path).all(PlacementRule::is_active))
 }
 
 impl Registry {
-    /// What this site may drop of a repository if other sites keep it; `None`: nothing.
+    /// Returns the blobs of a repository that this site may drop if other sites keep them; `None` if there are none.
     pub(super) async fn unwanted_in(
         &self,
         view: &PlacementView,
@@ -103,8 +104,8 @@ impl Registry {
         }
     }
 
-    /// All parts of the images that a policy wants here, of their forerunners, of the versions that their tags fall back
-    /// to, and of those that were pulled recently, for all platforms.
+    /// Returns all parts, for all platforms, of the images that a policy wants here, their predecessors, the versions
+    /// that their tags fall back to, and recently pulled images.
     async fn needed_parts(
         &self,
         view: &PlacementView,
@@ -134,8 +135,9 @@ impl Registry {
         Ok(needed)
     }
 
-    /// For each wanted image that has not arrived, the index of one unwanted image that is here, newest first. Without
-    /// them a site that waits for its window would have no release at all. None stay if the new ones need their room.
+    /// For each wanted image that has not arrived, returns the index of one unwanted stored image, newest first.
+    /// Without them a site that waits for its window would have no release at all. None are kept if the new images need
+    /// the space.
     async fn forerunners(
         &self,
         name: &RepositoryName,
@@ -193,7 +195,7 @@ impl Registry {
         Ok(wanted)
     }
 
-    /// The untagged images of a repository that an enabled policy selects; `None` if that can't be told now.
+    /// The untagged images of a repository that an enabled policy selects; `None` if that can't be determined now.
     pub(in crate::registry) async fn untagged_placed(&self, name: &RepositoryName) -> Option<BTreeSet<Digest>> {
         let rules = self.placement_rules();
         let project = self.directory.read(|book| book.project(&name.project()).cloned());

@@ -17,7 +17,7 @@ use crate::jobs::{JobError, JobKind as _, parameters_of};
 use crate::policy::{ProjectPermit, Resource, Verb};
 use crate::registry::Registry;
 
-/// How many runs of a project keep their tasks and logs.
+/// The number of runs per project whose tasks and logs are kept.
 const KEPT_REPORTS: usize = 10;
 
 /// The most bytes of the logs of one run: about 15,000 images.
@@ -34,7 +34,7 @@ fn log_name(run: u64, task: u64) -> String {
     format!("retention.log.{run}.{task}")
 }
 
-/// The tasks and logs of a run that goes on.
+/// The tasks and logs of a run in progress.
 #[derive(Debug)]
 pub(super) struct RunReport {
     run: u64,
@@ -161,7 +161,8 @@ impl Registry {
     /// Starts a run and returns its id.
     ///
     /// # Errors
-    /// [`JobError::Conflict`] while another run of the project goes on, and at a site that can't delete its images.
+    /// [`JobError::Conflict`] while another run of the project is in progress, and at a site that can't delete its
+    /// images.
     pub async fn start_retention(
         &self,
         permit: &ProjectPermit,

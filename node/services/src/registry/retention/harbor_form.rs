@@ -1,4 +1,4 @@
-//! Retention rules and immutability rules in Harbor's form, and back.
+//! Conversion of retention and immutability rules to and from Harbor's format.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ const PULLED_WITHIN: &str = "nDaysSinceLastPull";
 const DOUBLESTAR: &str = "doublestar";
 const REPOSITORY: &str = "repository";
 
-/// The answer to `GET /retentions/metadatas`.
+/// The response to `GET /retentions/metadatas`.
 #[must_use]
 pub fn retention_templates() -> RetentionTemplates {
     let template = |rule_template, display_text, unit: Option<&'static str>| {
@@ -54,7 +54,7 @@ fn joined(texts: &BTreeSet<String>) -> String {
     texts.iter().map(String::as_str).collect::<Vec<_>>().join(",")
 }
 
-/// At least one selector: Harbor's clients read the first without looking.
+/// Returns at least one selector, because Harbor's clients read the first unchecked.
 fn pattern_selectors(
     words: [&str; 2],
     included: &BTreeSet<String>,
@@ -172,7 +172,7 @@ fn read_selectors(sent: &HarborTagRule) -> Result<RetentionRule, DirectoryError>
     Ok(RetentionRule { disabled: sent.disabled == Some(true), ..rule })
 }
 
-/// A checked rule without id, name and position.
+/// Parses and validates a rule, leaving id, name and position unset.
 pub(super) fn read_retention(sent: &HarborTagRule) -> Result<RetentionRule, DirectoryError> {
     if sent.action.as_deref().is_some_and(|action| !["", "retain"].contains(&action)) {
         return Err(invalid("the action of a retention rule must be retain"));
@@ -199,7 +199,7 @@ pub(super) fn read_retention(sent: &HarborTagRule) -> Result<RetentionRule, Dire
     RetentionRuleKind::check_filters(&rule).map(|()| rule)
 }
 
-/// A checked rule without id and name.
+/// Parses and validates a rule, leaving id and name unset.
 pub(super) fn read_immutable(sent: &HarborTagRule) -> Result<ImmutableRule, DirectoryError> {
     let RetentionRule { selection, labels, disabled, .. } = read_selectors(sent)?;
     if !labels.is_empty() {

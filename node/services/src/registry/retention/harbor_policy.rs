@@ -24,7 +24,7 @@ use crate::registry::projects::still;
 
 const ABSENT: DirectoryError = DirectoryError::Absent("retention policy");
 
-/// Harbor's rules have no names.
+/// Picks an unused name, because Harbor's rules have none.
 fn free_name(taken: &mut BTreeSet<String>) -> String {
     let name = (1..=taken.len() + 1).map(|number| format!("rule-{number}")).find(|name| !taken.contains(name));
     taken.extend(name.clone());
@@ -54,8 +54,8 @@ fn read_policy(sent: &RetentionPolicy, project: &ProjectEntry) -> Result<(Vec<Re
     Err(DirectoryError::Invalid(wrong))
 }
 
-/// Makes `wanted` the rules of a project. A rule that Harbor's form shows as it was sent stays as it is, with what that
-/// form can't say. A changed rule keeps its name if it was sent with its id.
+/// Replaces the rules of a project with `wanted`. A rule whose Harbor form equals the one sent is left unchanged,
+/// including the fields that form can't express. A changed rule keeps its name if it was sent with its id.
 fn replace_rules(
     draft: &mut DirectoryDraft<'_>,
     project: &ProjectEntry,
@@ -146,7 +146,7 @@ impl Registry {
                 (true, false) | (false, true) => {}
             }
             replace_rules(draft, &project, &wanted)?;
-            // A schedule keeps the word in which it was given.
+            // An unchanged schedule keeps its original spelling.
             let is_same = cron.as_ref().is_some_and(|cron| !cron.is_empty() && *cron == cron_in(&project));
             if is_same { Ok(()) } else { draft.change_project(&project.name, &change) }
         };

@@ -120,7 +120,7 @@ impl JobKind for RetentionJob {
     }
 }
 
-/// Tells webhooks of a repository in which images were deleted, in the fields of Harbor's event.
+/// Sends the webhook event, with Harbor's fields, for a repository in which images were deleted.
 fn note_deleted(
     registry: &Registry,
     job: &JobHandle,
@@ -150,7 +150,7 @@ fn note_deleted(
     registry.note_event(event, Some(&job.act().actor));
 }
 
-/// Deletes the images that are not kept, the oldest first. Afterwards, also after an error, the verdicts say what happened.
+/// Deletes the images that are not kept, oldest first. Afterwards, even after an error, `verdicts` reflect the outcome.
 async fn delete(
     registry: &Registry,
     job: &JobHandle,
@@ -208,7 +208,7 @@ async fn delete(
 
 async fn delete_batch(registry: &Registry, expire: ExpireImages) -> Result<BTreeSet<protocol::Digest>, RetentionError> {
     let (name, act) = (expire.repository.clone(), expire.act.clone());
-    // The store spares what was pulled since the run began.
+    // The store spares images pulled since the run began.
     registry.note_pulls().await?;
     registry.store.make_room();
     let deleted = registry.store.meta().expire_images(expire).await?;

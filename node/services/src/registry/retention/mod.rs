@@ -24,13 +24,13 @@ pub(super) use job::RetentionJob;
 pub(super) use schedule::normal_schedule;
 pub use survey::PreviewQuery;
 
-/// Why a request about retention, or a run, failed.
+/// The failure of a retention request or run.
 #[derive(Debug, thiserror::Error)]
 pub enum RetentionError {
-    /// The request is wrong, or what it names does not exist.
+    /// The request is invalid, or names something that does not exist.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
-    /// The run can't start or go on.
+    /// The run can't start or continue.
     #[error(transparent)]
     Job(#[from] JobError),
     /// The images can't be read or deleted.

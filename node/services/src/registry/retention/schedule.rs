@@ -1,4 +1,5 @@
-//! When retention runs, and at which site. State: for each project, the time up to which its schedule was followed here.
+//! The retention schedule and the choice of the site that runs it. State: for each project, the time up to which this
+//! site has followed its schedule.
 
 use std::collections::BTreeSet;
 
@@ -18,11 +19,11 @@ use crate::registry::metadata::{RETENTION_SCHEDULE, RETENTION_WITHOUT_SITES};
 
 const OFF: &str = "off";
 
-/// The words for schedules, with the cron fields that Harbor has for them.
+/// The schedule keywords, with Harbor's cron fields for them.
 const WORDS: [(&str, &str); 4] =
     [(OFF, ""), ("hourly", "0 0 * * * *"), ("daily", "0 0 0 * * *"), ("weekly", "0 0 0 * * 0")];
 
-/// A schedule as it is stored: a word in lower case, or five or six cron fields.
+/// Normalizes a schedule for storage: a lowercase keyword, or five or six cron fields.
 pub(in crate::registry) fn normal_schedule(typed: &str) -> Result<String, DirectoryError> {
     let text = typed.trim().to_ascii_lowercase();
     if matches!(text.as_str(), "" | "none" | OFF) {
@@ -57,7 +58,7 @@ pub(super) fn sites_done_without(project: &ProjectEntry) -> BTreeSet<String> {
 }
 
 impl Registry {
-    /// Why this site can't delete the images of a project; `None` if it can.
+    /// Returns the reason why this site can't delete the images of a project; `None` if it can.
     pub(super) fn retention_obstacle(&self, project: &ProjectEntry) -> Option<String> {
         match &project.settings.mode {
             TagMode::Home(home) if *home != self.mesh.name() => {
@@ -101,7 +102,7 @@ impl Registry {
                 continue;
             }
             meta.put_locals(vec![(name, serde_json::to_vec(&(cron, now)).ok())]).await?;
-            // A time before the schedule or a rule was set is not made up for: more rules may be about to follow.
+            // A due time from before the schedule or a rule was set is skipped: more rules may be about to follow.
             let rules = self.directory.read(|book| rules_of(book, &project));
             let is_due =
                 (followed.is_some() || due > project.settings.updated) && rules.iter().all(|it| due > it.updated);

@@ -1,7 +1,7 @@
-//! The last pulls of a project's images at all sites that may hold it. Each site is asked when a run needs them.
+//! The last pulls of a project's images at all sites that may hold it. Each site is queried when a run needs them.
 //!
-//! A site tells ages and not times, so a wrong clock there does not make a recent pull look old. An answer counts only
-//! when it is complete.
+//! A site reports ages and not times, so a wrong clock there does not make a recent pull look old. Only complete
+//! responses count.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -29,14 +29,14 @@ use crate::directory::ProjectEntry;
 use crate::mesh::services::{PULLS_HEAD, PullReports};
 use crate::registry::{InternalFault, Registry};
 
-/// Sites that are asked at once.
+/// Sites queried concurrently.
 const AT_ONCE: usize = 32;
 
-/// How long the way to a site may take, and its whole answer.
+/// Timeouts for connecting to a site, and for its whole response.
 const CONNECT: Duration = Duration::from_secs(10);
 const ANSWER: Duration = Duration::from_secs(120);
 
-/// The most pulls in one frame, the most bytes of a frame, and the most bytes of an answer: over a million images.
+/// The most pulls in one frame, the most bytes of a frame, and the most bytes of a response: over a million images.
 const IN_FRAME: usize = 512;
 const MAX_FRAME: usize = 64 * 1024;
 const MAX_ANSWER: u64 = 64 << 20;
@@ -60,7 +60,7 @@ enum Frame {
     End([u8; 32]),
 }
 
-/// What the sites said.
+/// The combined responses of the sites.
 #[derive(Debug, Default)]
 pub(super) struct SitePulls {
     /// The last pull of each manifest at any site that answered.
@@ -69,7 +69,7 @@ pub(super) struct SitePulls {
     pub(super) awaited: Vec<String>,
     /// The other sites that did not answer.
     pub(super) passed_over: Vec<String>,
-    /// The authorities that have other rules: a change is on its way.
+    /// The authorities whose rules differ, which means that a change is still replicating.
     pub(super) disagreeing: Vec<String>,
 }
 
@@ -107,14 +107,14 @@ impl Registry {
         Ok(self.scope.drive("read the pulls of a project", read).await??)
     }
 
-    /// Equal at sites that have the same retention rules for a project.
+    /// A hash that is equal at sites with the same retention rules for a project.
     pub(super) fn retention_fingerprint(&self, project: &ProjectEntry) -> [u8; 32] {
         let rules = self.directory.read(|book| rules_of(book, project));
         let versions: Vec<_> = rules.iter().map(|rule| (rule.id, rule.updated, rule.unclear)).collect();
         blake3::derive_key("portolan retention rules 1", &canonical::encode(&versions))
     }
 
-    /// Asks this site, and all others that may hold the project.
+    /// Queries this site and all others that may hold the project.
     pub(super) async fn pulls_at_all_sites(
         &self,
         project: &ProjectEntry,
@@ -130,7 +130,8 @@ impl Registry {
         let asked = silent.keys().filter(|site| !away.contains(site)).copied().collect();
         let mut answers = self.ask_for_pulls(asked, question);
         let (mut pulls, rules) = (SitePulls::default(), self.retention_fingerprint(project));
-        // A dry run gives up its place among the lists meanwhile. If too many wait, the remaining sites count as silent.
+        // A dry run releases its list slot meanwhile. If too many are waiting, the remaining sites count as
+        // unresponsive.
         while let Ok(Some((site, answer, theirs))) = wait_aside(answers.recv()).await {
             pulls.add(answer, self.now());
             pulls.disagreeing.extend(silent.remove(&site).filter(|_| theirs != rules && roster.administers(&site)));
@@ -144,7 +145,7 @@ impl Registry {
         Ok(pulls)
     }
 
-    /// The complete answers, as they arrive.
+    /// Queries the sites, and yields complete responses as they arrive.
     fn ask_for_pulls(
         &self,
         sites: VecDeque<NodeKey>,
@@ -192,7 +193,7 @@ impl Registry {
         }
     }
 
-    /// A project that the peer may not hold is treated like an unknown one: the stream ends without an answer.
+    /// A project that the peer may not hold is treated like an unknown one: the stream ends without a response.
     async fn answer_with_pulls(&self, peer: NodeKey, Exchange { mut send, mut recv, .. }: Exchange) -> io::Result<()> {
         recv.allow(1024);
         let frame = tokio::select! {

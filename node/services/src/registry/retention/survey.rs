@@ -1,4 +1,4 @@
-//! What a run would do: the verdict of the rules on each image, and what else keeps it. State: the inputs of one run.
+//! Evaluation of a run: the rules' verdict on each image, and the guards that keep it. State: the inputs of one run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,26 +23,26 @@ use crate::registry::governed::show_date;
 use crate::registry::placement::PlacementView;
 use crate::registry::{InternalFault, Registry, ShelfError};
 
-/// After this time a run asks the sites for their pulls again.
+/// The age at which a run queries the sites for their pulls again.
 const PULLS_STALE: Duration = Duration::from_secs(60);
 
 /// The most indexes of one manifest that its pull counts for.
 const MAX_PARENTS: usize = 10_000;
 
-/// The most conflicts that a dry run looks at.
+/// The most conflicts that a dry run reads.
 const MAX_CONFLICTS: usize = 10_000;
 
 /// The most sites or tags that a warning names.
 const NAMED: usize = 10;
 
-/// Which images a dry run lists.
+/// The filters and paging of a dry run's image list.
 #[derive(Clone, Copy, Debug)]
 pub struct PreviewQuery<'a> {
     /// Only those of this repository, named with its project. The totals are then of this one too.
     pub repository: Option<&'a str>,
     /// Only those that would be deleted.
     pub only_deleted: bool,
-    /// Which part of the list.
+    /// The range of the list to return.
     pub slice: ListingRange,
 }
 
@@ -56,15 +56,15 @@ pub(super) struct RetentionSurvey {
     rules: Arc<RetentionRules>,
     fingerprint: [u8; 32],
     pulls: SitePulls,
-    /// When the sites were asked, by the monotonic clock.
+    /// The time of the last query to the sites, on the monotonic clock.
     asked: Option<Duration>,
     /// In a dry run, the images that tags in conflict name.
     disputed: BTreeMap<RepositoryName, BTreeSet<Digest>>,
     /// For each guard, the number of images that only it keeps.
     guarded: BTreeMap<String, u64>,
-    /// The tags of doomed images that look like versions and do not count as one, each with its repository.
+    /// The tags of images to be deleted that look like versions but do not count as one, each with its repository.
     overlooked: Vec<String>,
-    /// For each child of an index in the repository that was judged last, the number of its indexes.
+    /// For each child of an index in the repository that was evaluated last, the number of its indexes.
     pub(super) index_counts: BTreeMap<Digest, usize>,
 }
 
@@ -95,7 +95,8 @@ fn words(why: KeptBecause<'_>) -> String {
     }
 }
 
-/// Harbor's preheating has no effect on retention. Here it has while it brings images to sites by itself.
+/// Whether a policy is a preheat that does not run automatically. Only automatic ones affect retention; in Harbor none
+/// does.
 fn is_idle_preheat(policy: &PlacementPolicy) -> bool {
     policy.preheat && !policy.unreadable && (policy.disabled || policy.schedule == MANUAL)
 }
@@ -189,7 +190,7 @@ impl RetentionSurvey {
         Ok(())
     }
 
-    /// The repositories that the rules are about, by name.
+    /// The repositories that the rules cover, by name.
     pub(super) async fn repositories(&self) -> Result<Vec<RepositoryName>, InternalFault> {
         let (meta, mut found, limit) = (self.registry.store.meta(), BTreeSet::new(), 1024);
         for offset in (0..).step_by(limit) {
@@ -301,7 +302,7 @@ struct RepositoryJudging {
     disputed: BTreeSet<Digest>,
     began: Timestamp,
     view: PlacementView,
-    /// Why no image may be deleted.
+    /// The reason why no image may be deleted, if any.
     doubt: Option<String>,
 }
 
@@ -382,7 +383,7 @@ impl RepositoryJudging {
         let stays: BTreeMap<Digest, bool> =
             images.iter().zip(&reasons).map(|(it, why)| (it.digest, why.is_some())).collect();
         for (image, reason) in images.into_iter().zip(reasons) {
-            // An index that is no image, such as a list of referrers, is not judged and stays.
+            // An index that is not an image, such as a list of referrers, is not evaluated and stays.
             let unjudged = image.indexes.first().filter(|_| !image.indexes.iter().any(|it| stays.contains_key(it)));
             let index = image.indexes.iter().find(|index| stays.get(*index) == Some(&true)).or(unjudged);
             let reason = reason
@@ -408,7 +409,7 @@ impl RepositoryJudging {
 }
 
 impl Registry {
-    /// What a run would do now. It writes nothing, and works at every site.
+    /// Previews a run. It writes nothing, and works at every site.
     pub async fn preview_retention(
         &self,
         permit: &ProjectPermit,

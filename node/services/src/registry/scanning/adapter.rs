@@ -1,4 +1,4 @@
-//! The engine that has an adapter scan an image. State: this node's URLs, and what each adapter last said about itself.
+//! The engine that scans an image through an adapter. State: this node's URLs, and the latest metadata of each adapter.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError};
@@ -26,14 +26,14 @@ pub const REPORT_TYPES: [&str; 2] =
 pub(in crate::registry) const SBOM_TYPES: [&str; 2] = ["application/vnd.cyclonedx+json", "application/spdx+json"];
 const SBOM_REPORT_TYPE: &str = "application/vnd.security.sbom.report+json; version=1.0";
 
-/// The property in which an adapter says how it wants the pass, and the one with the time of its database.
+/// The properties with an adapter's authorization scheme for the pass, and with the time of its database.
 const AUTHORIZATION_TYPE: &str = "harbor.scanner-adapter/registry-authorization-type";
 pub(super) const DATABASE_TIME: &str = "harbor.scanner-adapter/vulnerability-database-updated-at";
 
 /// The first and the longest pause between two requests for a report, unless the adapter names one.
 const POLL: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
 
-/// How adapters reach this node.
+/// The URLs and credentials with which adapters reach this node.
 #[derive(Clone, Debug)]
 pub struct AdapterAccess {
     /// The URL that clients use.
@@ -49,7 +49,7 @@ pub struct AdapterAccess {
 pub(super) struct Contact {
     /// The version of the scanner's record that it was made with.
     of: Timestamp,
-    /// When, by the monotonic clock.
+    /// The time of the request, on the monotonic clock.
     pub(super) at: Duration,
     /// `None`: it failed.
     pub(super) metadata: Option<Arc<ScannerAdapterMetadata>>,
@@ -72,13 +72,13 @@ struct AdapterScan<'a> {
     log: &'a ScanLog,
 }
 
-/// Media types are equal whatever their spaces and letter case.
+/// Compares media types, ignoring spaces and letter case.
 pub fn is_same_type(one: &str, other: &str) -> bool {
     let plain = |text: &str| text.replace(' ', "").to_ascii_lowercase();
     plain(one) == plain(other)
 }
 
-/// The text of a JSON value, and what follows it.
+/// The text of a JSON value, and the remaining input.
 type TextAndRest<'a> = (&'a [u8], &'a [u8]);
 
 /// The text of one field of a JSON object. A large document would take ten times its size as a tree.
@@ -100,7 +100,7 @@ fn raw_field<'a>(object: &'a [u8], name: &str) -> Option<&'a [u8]> {
 }
 
 impl Registry {
-    /// Says how adapters reach this node, once it listens.
+    /// Sets the access details for adapters, once the node listens.
     pub fn open_to_adapters(&self, access: AdapterAccess) {
         self.adapters.access.send_replace(Some(access));
     }
@@ -115,8 +115,8 @@ impl Registry {
         let _ = self.adapters.access.subscribe().wait_for(Option::is_some).await.is_ok();
     }
 
-    /// Has an adapter scan an image. The adapter can pull from the repository until this future ends or is dropped.
-    /// Wanted beside a report, an SBOM is left out if the adapter makes none.
+    /// Scans an image with an adapter. The adapter can pull from the repository until this future ends or is dropped.
+    /// An SBOM that is wanted together with a report is left out if the adapter produces none.
     ///
     /// # Errors
     /// [`ScanFailure`], which names neither the adapter's address nor a secret.
@@ -191,7 +191,7 @@ impl Registry {
         Ok(output)
     }
 
-    /// Asks a stored scanner what it can do, and remembers the outcome.
+    /// Fetches the capabilities of a stored scanner, and caches the outcome.
     pub(super) async fn contact(
         &self,
         scanner: &ScannerAdapter,
@@ -218,7 +218,7 @@ impl Registry {
         self.adapters.contacts.lock().unwrap_or_else(PoisonError::into_inner).insert(scanner.id, contact);
     }
 
-    /// The last contact with a scanner as it is now.
+    /// The last contact with the current version of a scanner's record.
     pub(super) fn last_contact(&self, scanner: &ScannerAdapter) -> Option<Contact> {
         let contacts = self.adapters.contacts.lock().unwrap_or_else(PoisonError::into_inner);
         contacts.get(&scanner.id).filter(|contact| contact.of == scanner.updated).cloned()
@@ -251,7 +251,7 @@ impl AdapterScan<'_> {
 
     async fn sbom(&self) -> Result<SbomDocument, AdapterError> {
         let report_type = self.produced("sbom", &[SBOM_REPORT_TYPE])?;
-        // Harbor asks for SPDX alone, so an adapter that names no format makes that.
+        // Harbor requests only SPDX, so an adapter that names no format produces that.
         let is_named = |format: &&str| self.abilities.sbom_types.iter().any(|named| is_same_type(named, format));
         let media_type = SBOM_TYPES.into_iter().find(is_named).unwrap_or(SBOM_TYPES[1]);
         let parameters = json!({ "sbom_media_types": [media_type] });
@@ -263,7 +263,7 @@ impl AdapterScan<'_> {
         Ok(SbomDocument { media_type, bytes: bytes.ok_or_else(|| unusable("its answer holds no SBOM"))? })
     }
 
-    /// The first of these media types that the adapter makes of this image.
+    /// The first of these media types that the adapter produces for this image.
     fn produced(&self, kind: &str, wanted: &[&'static str]) -> Result<&'static str, AdapterError> {
         let image = self.request["artifact"]["mime_type"].as_str().unwrap_or_default();
         let has = |types: &[String], one: &str| types.iter().any(|named| is_same_type(named, one));

@@ -1,4 +1,4 @@
-//! Which scanner a project uses, and what may be asked about scanners beyond their records.
+//! The choice of a project's scanner, and scanner requests that go beyond their records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,17 +17,17 @@ use crate::registry::governed::ScannerKind;
 use crate::registry::projects::still;
 use crate::registry::{Registry, metadata};
 
-/// Members' requests make the node ask an adapter at most so often, and wait for it at most so long.
+/// The minimum interval between contacts with an adapter that members' requests cause, and their timeout.
 const CONTACT_AGE: Duration = Duration::from_secs(60);
 const CONTACT_WAIT: Duration = Duration::from_secs(3);
 
-/// Why a scanner told nothing about itself.
+/// A failure to get a scanner's metadata.
 #[derive(Debug, thiserror::Error)]
 pub enum ScannerError {
-    /// It is not contacted.
+    /// The scanner is disabled, and is not contacted.
     #[error("this scanner is disabled")]
     Disabled,
-    /// It did not answer as it should.
+    /// The scanner gave no valid response.
     #[error("the scanner can't be used: {0}")]
     Unusable(String),
     /// There is no such scanner, or the request is invalid.
@@ -69,7 +69,7 @@ impl Registry {
         let last = self.last_contact(&scanner);
         let is_recent = last.as_ref().is_some_and(|last| self.clock.monotonic().saturating_sub(last.at) < CONTACT_AGE);
         if self.uses_adapter(&scanner) && !is_recent {
-            // Noted first, so that other requests do not ask as well.
+            // Recorded first, so that concurrent requests do not contact it as well.
             self.note_contact(&scanner, last.and_then(|last| last.metadata).as_deref());
             tokio::select! {
                 _ = Box::pin(self.contact(&scanner)) => {}
@@ -146,7 +146,7 @@ impl Registry {
         })
     }
 
-    /// Asks a scanner what it can do.
+    /// Fetches a scanner's metadata and capabilities.
     pub async fn scanner_metadata(&self, _: &SystemPermit, id: u32) -> Result<ScannerAdapterMetadata, ScannerError> {
         let scanner = self.directory.read(|book| existing(book, id))?;
         if id == BUILT_IN_SCANNER {

@@ -1,6 +1,6 @@
-//! The requests of Harbor's scanner adapter API, version 1.2. No state but the connections of one client.
+//! The client for Harbor's scanner adapter API, version 1.2.
 //!
-//! An adapter is not trusted: each answer is bounded in size and time, and no redirect is followed.
+//! An adapter is not trusted: each response is bounded in size and time, and no redirect is followed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,23 +25,23 @@ const SCAN_REQUEST: &str = "application/vnd.scanner.adapter.scan.request+json; v
 const SCAN_RESPONSE: &str = "application/vnd.scanner.adapter.scan.response+json; version=1.0";
 const API_KEY: HeaderName = HeaderName::from_static("x-scanneradapter-api-key");
 
-/// The most bytes of a report, and of any other answer.
+/// The most bytes of a report, and of any other response.
 const MAX_REPORT: u64 = 32 << 20;
 const MAX_ANSWER: u64 = 64 << 10;
-/// The most characters of an adapter's own words that are passed on.
+/// The most characters quoted from an adapter's message.
 const MAX_QUOTED: usize = 500;
 /// The most bytes of a URL, and of a scan's id.
 const MAX_TEXT: usize = 512;
 /// The bounds of the pause that an adapter asks for.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
 
-/// Why an adapter gave no usable answer.
+/// A failed request to an adapter.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::registry) enum AdapterError {
-    /// The text names the adapter's host, which members of a project are not told.
+    /// The adapter is unreachable. The text names its host, which is hidden from project members.
     #[error("{}", unreachable_text(.0))]
     Unreachable(#[from] UpstreamError),
-    /// It answered, but not as it should.
+    /// The response was invalid.
     #[error("{0}")]
     Unusable(String),
 }
@@ -57,11 +57,11 @@ pub(super) fn unusable(why: impl Into<String>) -> AdapterError {
     AdapterError::Unusable(why.into())
 }
 
-/// Where an adapter is.
+/// The address of an adapter.
 #[derive(Debug)]
 pub(in crate::registry) struct AdapterAddress {
     origin: RemoteOrigin,
-    /// What precedes `/api/v1`: empty, or a path without a slash at its end.
+    /// The prefix before `/api/v1`: empty, or a path without a trailing slash.
     prefix: String,
 }
 
@@ -85,13 +85,13 @@ impl fmt::Display for AdapterAddress {
     }
 }
 
-/// Whether a text can stand in a path as one segment.
+/// Whether a text is safe as a single path segment.
 fn is_segment(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~:=+@,".contains(&byte);
     !matches!(text, "" | "." | "..") && text.len() <= MAX_TEXT && text.bytes().all(is_plain)
 }
 
-/// How the secret is sent.
+/// The scheme with which the secret is sent.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::registry) enum AdapterAuth {
     Basic,
@@ -100,7 +100,7 @@ pub(in crate::registry) enum AdapterAuth {
 }
 
 impl AdapterAuth {
-    /// Harbor's description and its code have different words for the API key.
+    /// Parses a scheme. Harbor's documentation and its code spell the API key scheme differently.
     pub(in crate::registry) fn parse(word: &str) -> Result<Option<Self>, &'static str> {
         match word {
             "" => Ok(None),
@@ -112,14 +112,14 @@ impl AdapterAuth {
     }
 }
 
-/// What has come of a scan.
+/// The state of a scan at the adapter.
 pub(super) enum ReportState {
     Ready(Bytes),
-    /// Not ready: ask again after this time, if the adapter names one.
+    /// Not ready: retry after this time, if the adapter names one.
     Running(Option<Duration>),
 }
 
-// Adapters written in Go send `null` for what is empty.
+// Adapters written in Go send `null` for empty values.
 #[derive(Deserialize)]
 struct SentMetadata {
     scanner: scanners::ScannerName,
@@ -136,7 +136,7 @@ struct SentCapability {
     additional_attributes: Option<Value>,
 }
 
-/// What an adapter says about itself.
+/// The metadata and capabilities that an adapter reports.
 #[derive(Clone, Debug)]
 pub(in crate::registry) struct AdapterAbilities {
     pub(super) metadata: ScannerAdapterMetadata,
@@ -149,7 +149,7 @@ pub(super) struct AdapterClient {
     http: UpstreamClient,
     prefix: String,
     login: Option<(HeaderName, HeaderValue)>,
-    /// Texts that are removed from what the adapter says.
+    /// Texts that are redacted from the adapter's messages.
     secrets: Vec<String>,
 }
 
@@ -181,7 +181,7 @@ impl AdapterClient {
         Ok(Self { http, prefix, login, secrets })
     }
 
-    /// Keeps a text out of errors.
+    /// Adds a text to redact from errors.
     pub(super) fn conceal(&mut self, secret: String) {
         self.secrets.push(secret);
     }
@@ -221,7 +221,7 @@ impl AdapterClient {
         id.map(str::to_owned).ok_or_else(|| unusable("it accepted the scan without a usable id"))
     }
 
-    /// Asks once for the report of a scan. `query` is empty or begins with `?`.
+    /// Polls once for the report of a scan. `query` is empty or begins with `?`.
     pub(super) async fn report(&self, id: &str, media_type: &str, query: &str) -> Result<ReportState, AdapterError> {
         let answer = self.send(&format!("/scan/{id}/report{query}"), media_type, None, MAX_REPORT).await?;
         if answer.status() != StatusCode::FOUND {
@@ -270,7 +270,7 @@ impl AdapterClient {
         Err(unusable(format!("it answered {status}{said}")))
     }
 
-    /// The adapter's words on one line, without secrets.
+    /// Returns an adapter's message on one line, with secrets redacted.
     pub(super) fn quoted(&self, text: &str, most: usize) -> String {
         let text = self.secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, "*****"));
         text.chars().take(most).map(|one| if one.is_control() { ' ' } else { one }).collect()

@@ -1,4 +1,4 @@
-//! The scans of this site that wait, run or have ended lately. It is in memory only, and bounded.
+//! The work queue of this site's pending, running and recently ended scans. It is in memory only, and bounded.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use wire::scanning::ScanPhase;
 
 use super::{ScanFailure, ScanState, ScanTarget, ScanWants};
 
-/// The most scans that wait: in one project, and in all. As many again may wait that somebody asked for.
+/// The most pending scans: in one project, and in total. The same number again is allowed for requested scans.
 const WAITING: (usize, usize) = (2000, 10_000);
 
-/// So many scans of a project may wait although others have filled the board, up to four times its bound.
+/// The pending scans that a project may have even if others have filled the queue, up to four times its limit.
 const ALWAYS_WAITING: usize = 8;
 
 /// The most ended scans that are remembered.
@@ -29,26 +29,26 @@ const LINE_BYTES: usize = 400;
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(6 * 3600);
 
-/// The attempts of a scan that somebody asked for. Others go on for as long as the verdict is missing.
+/// The most attempts of a requested scan. Other scans are retried for as long as the verdict is missing.
 const ATTEMPTS: u32 = 3;
 
-/// Which scan of a project comes first.
+/// The priority of a scan within its project.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Urgency {
-    /// A person or a pull waits for it.
+    /// A user or a pull waits for it.
     Awaited,
     Pushed,
     Background,
 }
 
-/// What is to be done.
+/// The parameters of a scan.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ScanOrder {
     pub(super) wants: ScanWants,
     pub(super) urgency: Urgency,
-    /// Somebody asked for it, so it is done even if nothing is missing.
+    /// Whether it was explicitly requested, and so runs even if nothing is missing.
     pub(super) is_requested: bool,
-    /// An epoch will follow and say how current an unchanged verdict is.
+    /// Whether an epoch will follow that states how current an unchanged verdict is.
     pub(super) epoch_follows: bool,
 }
 
@@ -74,18 +74,18 @@ impl ScanOrder {
 struct Entry {
     state: ScanState,
     order: ScanOrder,
-    /// What was asked for while it ran.
+    /// An order that arrived while the scan was running.
     next: Option<ScanOrder>,
-    /// Tells this scan from earlier ones of the image, and orders the scans.
+    /// Distinguishes this scan from earlier ones of the image, and orders the scans.
     number: u64,
-    /// When it starts, or starts again, by the monotonic clock.
+    /// The time of its start or retry, on the monotonic clock.
     due: Option<Duration>,
     failures: u32,
     stop: Arc<Notify>,
     log: VecDeque<JobLogLine>,
 }
 
-/// A scan that was taken to be run.
+/// A scan that was dequeued to run.
 #[derive(Debug)]
 pub(super) struct TakenScan {
     pub(super) image: ScanTarget,
@@ -94,7 +94,7 @@ pub(super) struct TakenScan {
     pub(super) stop: Arc<Notify>,
 }
 
-/// What came of putting a scan on the board.
+/// The result of queueing a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Queued {
     New,
@@ -105,14 +105,14 @@ pub(super) enum Queued {
 /// Wall-clock and monotonic time.
 pub(super) type Moment = (Timestamp, Duration);
 
-/// See the module.
+/// The work queue of scans.
 #[derive(Debug, Default)]
 pub(super) struct Board {
     entries: BTreeMap<ScanTarget, Entry>,
     numbers: u64,
     /// For each project, the number at which one of its scans last started.
     served: BTreeMap<ScopeId, u64>,
-    /// Projects for some of whose images there was no room.
+    /// Projects with images that did not fit into the queue.
     overflowed: BTreeSet<ScopeId>,
 }
 
@@ -129,13 +129,13 @@ impl Board {
         self.entries.get(image).map(|entry| entry.log.iter().cloned().collect())
     }
 
-    /// The scans that wait in a project, and in all.
+    /// Counts the pending scans of a project, and in total.
     fn waiting(&self, scope: &ScopeId) -> (usize, usize) {
         let waiting = self.states().filter(|(_, state)| state.phase == ScanPhase::Pending);
         waiting.fold((0, 0), |(own, all), (image, _)| (own + usize::from(image.scope == *scope), all + 1))
     }
 
-    /// Puts a scan on the board. Only a request starts one anew that failed or was stopped, or ends its wait.
+    /// Queues a scan. Only an explicit request restarts a failed or stopped scan, or ends its delay.
     pub(super) fn queue(&mut self, image: &ScanTarget, order: ScanOrder, delay: Duration, now: Moment) -> Queued {
         match self.entries.get_mut(image).map(|entry| (entry.state.phase, entry)) {
             Some((ScanPhase::Pending, entry)) => {
@@ -145,7 +145,7 @@ impl Board {
                 return Queued::Known;
             }
             Some((ScanPhase::Running, entry)) => {
-                // A scan that nobody asked for may still find that nothing is missing.
+                // An automatic scan may still find that nothing is missing.
                 let both = entry.order.and(order);
                 if order.is_requested && (!entry.order.is_requested || both.wants != entry.order.wants) {
                     entry.next = Some(entry.next.map_or(order, |next| next.and(order)));
@@ -177,12 +177,12 @@ impl Board {
         Queued::New
     }
 
-    /// Whether the project had no room for some images, and has room now. It says so once.
+    /// Whether the project overflowed the queue and has space again. Returns true once per overflow.
     pub(super) fn take_overflow(&mut self, scope: &ScopeId) -> bool {
         self.overflowed.contains(scope) && self.waiting(scope).0 == 0 && self.overflowed.remove(scope)
     }
 
-    /// When the next scan is due.
+    /// The time at which the next scan is due.
     pub(super) fn next_due(&self) -> Option<Duration> {
         self.entries.values().filter_map(|entry| entry.due).min()
     }
@@ -238,7 +238,7 @@ impl Board {
         self.trim();
     }
 
-    /// Stops a scan that waits, runs or will be tried again. Returns whether there was one.
+    /// Stops a scan that is pending, running or awaiting a retry. Returns whether there was one.
     pub(super) fn stop(&mut self, image: &ScanTarget, at: Timestamp) -> bool {
         let is_open = |entry: &&mut Entry| entry.due.is_some() || entry.state.phase == ScanPhase::Running;
         let Some(entry) = self.entries.get_mut(image).filter(is_open) else { return false };
@@ -249,18 +249,18 @@ impl Board {
         true
     }
 
-    /// Forgets the scan of an image that is gone. Returns whether there was one.
+    /// Removes the scan of an image that is gone. Returns whether there was one.
     pub(super) fn forget(&mut self, image: &ScanTarget) -> bool {
         self.entries.remove(image).inspect(|entry| entry.stop.notify_one()).is_some()
     }
 
-    /// Forgets a scan that nobody asked for and that waits or failed: nothing is missing any more.
+    /// Removes a pending or failed automatic scan, because nothing is missing any more.
     pub(super) fn withdraw(&mut self, image: &ScanTarget) -> bool {
         self.entries.get(image).is_some_and(|entry| !entry.order.is_requested && entry.due.is_some())
             && self.forget(image)
     }
 
-    /// Forgets the oldest ended scans beyond the bound, those that succeeded first.
+    /// Evicts the oldest ended scans beyond the limit, successful ones first.
     fn trim(&mut self) {
         let ended = || self.entries.iter().filter(|(_, entry)| entry.state.phase.has_ended());
         if ended().count() > ENDED {

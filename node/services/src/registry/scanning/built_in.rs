@@ -16,7 +16,7 @@ use crate::registry::configuration::tagged_artifact;
 
 pub(super) const DATABASES: [DatabaseKind; 2] = [DatabaseKind::Vulnerabilities, DatabaseKind::JavaIndex];
 
-/// How long it is believed that Trivy is there in some version, and that it is not.
+/// The cache lifetimes of the results "Trivy is installed in this version" and "Trivy is missing".
 const FOUND_FOR: Duration = Duration::from_secs(3600);
 const MISSING_FOR: Duration = Duration::from_secs(30);
 
@@ -29,15 +29,15 @@ const AHEAD: Duration = Duration::from_secs(24 * 3600);
 /// The disk space that scans leave to pushes.
 const SPARE: u64 = 256 << 20;
 
-/// See the module.
+/// The state of the built-in engine.
 #[derive(Debug, Default)]
 pub(super) struct BuiltInState {
-    /// The last look for the program, and until when it holds.
+    /// The cached result of the search for the program, and its expiry.
     program: tokio::sync::Mutex<Option<(Option<Arc<Trivy>>, Duration)>>,
     databases: Mutex<[Option<Arc<TrivyDatabase>>; 2]>,
     /// Held while databases are fetched.
     fetching: tokio::sync::Mutex<()>,
-    /// For administrators: why the program can't be used, and why the last look for databases failed.
+    /// For administrators: the reason why the program can't be used, and the error of the last database fetch.
     troubles: Mutex<[Option<String>; 2]>,
 }
 
@@ -58,7 +58,7 @@ impl BuiltInState {
         old.inspect(|old| old.retire());
     }
 
-    /// What an administrator should know about the program or the databases.
+    /// A problem with the program or the databases, for administrators.
     pub(super) fn trouble(&self) -> Option<String> {
         locked(&self.troubles).iter().flatten().next().cloned()
     }
@@ -124,8 +124,8 @@ impl Registry {
         room.map_or(0, |room| room.available.saturating_sub(SPARE))
     }
 
-    /// Fetches the databases that the settings name, unless they are here. One that can't be had or used leaves the old one.
-    /// The error and the log name repositories: they are for administrators.
+    /// Fetches the databases that the settings name, unless they are here. If one is unavailable or unusable, the old
+    /// one stays. The error and the log name repositories, so they are for administrators only.
     pub(super) async fn fetch_databases(&self, trivy: &Trivy, log: &(dyn Fn(&str) + Sync)) -> Result<(), ScanFailure> {
         let state = &self.scanning.built_in;
         let (_fetching, mut trouble) = (state.fetching.lock().await, None);
@@ -181,7 +181,7 @@ impl Registry {
         Ok(Some(database))
     }
 
-    /// Copies an image into a working folder. What is not at this site is fetched.
+    /// Copies an image into a working folder, fetching any parts that are not at this site.
     pub(super) async fn lay_out(
         &self,
         image: &ScanTarget,
@@ -208,7 +208,7 @@ impl Registry {
         Ok(layout)
     }
 
-    /// How Trivy is run now: it may fill the disk no further than pushes can bear.
+    /// Returns the parameters for a Trivy run, with a disk limit that leaves space for pushes.
     pub(super) fn trivy_run<'a>(&self, log: &'a ScanLog) -> Result<TrivyRun<'a>, ScanFailure> {
         let bounds = self.scan_setup()?.bounds();
         match self.free_disk() {

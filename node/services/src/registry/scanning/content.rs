@@ -1,4 +1,4 @@
-//! How scans read manifests and blobs, whether they are at this site, at another, or at an upstream.
+//! Reads of manifests and blobs for scans, from this site, another site or an upstream.
 
 use ground::workers::aside::wait_aside;
 use protocol::record::value::Value;
@@ -42,19 +42,19 @@ pub(super) fn platforms_of(index: &[u8]) -> Vec<(Digest, Option<String>)> {
     children.into_iter().map(|child| (child.digest, child.platform.map(name))).collect()
 }
 
-/// Whoever may read a scan reads why it failed.
+/// Logs an error and reduces it to a summary, because anyone who may read a scan sees its failure.
 fn unread(error: ManifestError) -> ScanFailure {
     tracing::warn!(%error, "a manifest can't be read for a scan");
     failure(error.summary())
 }
 
-/// Waits for another site. A list that reads a report gives up its place meanwhile.
+/// Waits for another site. A list that reads a report releases its slot meanwhile.
 async fn aside<T>(wait: impl Future<Output = T>) -> Result<T, FetchError> {
     wait_aside(wait).await.map_err(|full| FetchError::Unreachable(full.to_string()))
 }
 
 impl Registry {
-    /// A manifest from wherever it is. `None`: there is none.
+    /// Reads a manifest from any source. `None`: it does not exist.
     pub(super) async fn manifest_for_scan(
         &self,
         repository: &RepositoryName,
@@ -75,7 +75,7 @@ impl Registry {
         Ok(Some((stored, parsed.await.map_err(failure)?.map_err(failure)?)))
     }
 
-    /// A whole blob from wherever it is.
+    /// Opens a whole blob from any source.
     pub(super) async fn blob_for_scan(
         &self,
         repository: &RepositoryName,

@@ -1,4 +1,4 @@
-//! What a project asks of scanners, and whether and with which engine this site can do it.
+//! A project's scan settings, and the engine, if any, with which this site can fulfil them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::registry::Registry;
 use crate::registry::security::needs_verdicts;
 use crate::registry::security::verdicts::epoch_topic;
 
-/// Why this site does not scan for a project. Members of the project may read it.
+/// The reason why this site does not scan for a project. Members of the project may read it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScanObstacle {
     /// Neither Trivy nor an adapter.
@@ -42,18 +42,18 @@ impl From<ScanObstacle> for ScanFailure {
     }
 }
 
-/// What scans at this site.
+/// The scan engine at this site.
 #[derive(Clone, Debug)]
 pub(super) enum Engine {
     Trivy(Arc<Trivy>),
     Adapter(Box<ScannerAdapter>),
 }
 
-/// What a project asks for.
+/// A project's scan settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ScanDuty {
     pub(super) scope: ScopeId,
-    /// What each image is to have without anybody asking.
+    /// The results to produce automatically for each image.
     pub(super) wants: ScanWants,
     /// Whether verdicts are also published as signed statements.
     pub(super) publishes: bool,
@@ -83,7 +83,7 @@ impl ScanDuty {
         }
     }
 
-    /// Whether images are scanned without anybody asking.
+    /// Whether images are scanned automatically.
     pub(super) const fn is_automatic(&self) -> bool {
         self.wants.report || self.wants.sbom
     }
@@ -95,7 +95,7 @@ impl ScanDuty {
 }
 
 impl Registry {
-    /// What a project asks for; `None` if it is gone.
+    /// Returns a project's scan settings; `None` if it is gone.
     pub(super) fn scan_duty(&self, scope: &ScopeId) -> Option<ScanDuty> {
         self.directory.read(|book| book.project_of(scope).map(|project| ScanDuty::of(book, project)))
     }

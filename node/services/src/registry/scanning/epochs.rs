@@ -1,4 +1,4 @@
-//! This site's epochs, and what follows from those of others: whose turn an image is, and who has gone silent.
+//! This site's epochs, and the use of other sites' epochs to assign images to sites and to detect silent scanners.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,17 +18,17 @@ use super::{ScanFailure, ScanObstacle, ScanTarget, failure, locked};
 use crate::registry::Registry;
 use crate::registry::security::verdicts::epoch_topic;
 
-/// The most images that an epoch excepts: a record has room for these with the longest digests.
+/// The most exceptions in an epoch. This many fit into a record even with the longest digests.
 const MAX_EXCEPTED: usize = 900;
 
 /// Records read at once.
 const PAGE: usize = 256;
 
-/// For each project and site that is behind this one: the database of its epoch, and since when it has been seen so.
+/// For each project and site that is behind this one: the database of its epoch, and the time when that was first seen.
 pub(super) type Laggards = BTreeMap<(ScopeId, NodeKey), (Timestamp, Duration)>;
 
 impl Engine {
-    /// What epochs call it until a scan has told its own name.
+    /// The scanner's name in epochs, until a scan reports the real one.
     pub(super) fn name(&self) -> String {
         match self {
             Self::Trivy(_) => ScannerName::trivy("").name,
@@ -37,7 +37,7 @@ impl Engine {
     }
 }
 
-/// How many of `others` come before `me` for a piece of work. All versions in a mesh should rank alike.
+/// Counts the `others` that rank before `me` for a piece of work. All versions in a mesh should rank alike.
 fn rank(work: &str, me: &NodeKey, others: impl Iterator<Item = NodeKey>) -> u32 {
     let weight = |node: &NodeKey| blake3::derive_key("portolan scan turn 1", format!("{node} {work}").as_bytes());
     let own = weight(me);
@@ -51,7 +51,7 @@ impl Registry {
             .read(|book| book.security().scan_epochs(scope).find(|(key, _)| **key == node).map(|(_, it)| it.clone()))
     }
 
-    /// The other sites that have said that they scan for a project, without their lists of exceptions.
+    /// The other sites that have announced that they scan for a project, without their lists of exceptions.
     pub(super) fn other_epochs(&self, duty: &ScanDuty) -> Vec<(NodeKey, ScanEpoch)> {
         let me = self.store.meta().author();
         self.directory.read(|book| {
@@ -67,7 +67,7 @@ impl Registry {
         })
     }
 
-    /// Those of them that are still in the mesh and whose verdicts count.
+    /// The other scanning sites that are still in the mesh and whose verdicts count.
     pub(super) fn other_scanners(&self, duty: &ScanDuty) -> BTreeMap<NodeKey, String> {
         let (roster, all) = (self.mesh.records().present(), self.other_epochs(duty).into_iter());
         all.filter(|(node, it)| roster.keys().contains(node) && duty.counts(&it.site))
@@ -75,7 +75,8 @@ impl Registry {
             .collect()
     }
 
-    /// How long this site leaves an image to others: first to the site that took the push, then to those of higher rank.
+    /// Returns the delay for which this site leaves an image to others: first to the site that received the push, then
+    /// to those of higher rank.
     pub(super) fn wait_for_turn(&self, duty: &ScanDuty, image: &ScanTarget, pusher: Option<NodeKey>) -> Duration {
         let (me, mut others) = (self.store.meta().author(), self.other_scanners(duty));
         let Some(setup) = self.scan_setup().ok().filter(|_| pusher != Some(me)) else { return Duration::ZERO };
@@ -122,7 +123,7 @@ impl Registry {
         self.record_scan(epoch_topic(scope, &self.store.meta().author()), Some(Value::ScanEpoch(epoch))).await
     }
 
-    /// Tells the other sites that this one scans for a project, unless it has. The caller holds the lock for writing.
+    /// Announces, once, that this site scans for a project. The caller holds the lock for writing.
     pub(super) async fn announce_scanner(&self, scope: ScopeId, engine: &Engine) -> Result<(), ScanObstacle> {
         if self.epoch_of(&scope, &self.store.meta().author()).is_some() {
             return Ok(());

@@ -23,13 +23,13 @@ const SCANNER: &str = "dev.portolan.scanner";
 /// The annotation of an SBOM with the digest of its list of packages.
 pub(super) const PACKAGES: &str = "dev.portolan.packages";
 
-/// The referrers of an image that are looked through.
+/// The most referrers of an image that are searched.
 const MAX_REFERRERS: usize = 1000;
 
 /// The name under which the seed of the key for statements is sealed and stored.
 const KEY_SEED: &str = "verdict-key";
 
-/// Which referrer.
+/// The kind of a scan's referrer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EvidenceKind {
     Sbom,
@@ -63,7 +63,7 @@ impl Registry {
         Ok(all.into_iter().filter_map(|referrer| Some((EvidenceKind::of(&referrer)?, referrer))).collect())
     }
 
-    /// Fetches the manifests of an image's referrers from other sites, if they can be had.
+    /// Fetches the manifests of an image's referrers from other sites, if available.
     pub(super) async fn fetch_evidence(&self, image: &ScanTarget) {
         let page = Page { after: None, limit: MAX_REFERRERS };
         if let Ok(all) = self.store.meta().referring(&image.repository, &image.digest, page).await {
@@ -134,14 +134,14 @@ impl Registry {
         Ok(())
     }
 
-    /// The document of a referrer, if it has this type and can be had.
+    /// The document of a referrer, if it has this type and is available.
     pub(super) async fn read_evidence(
         &self,
         repository: &RepositoryName,
         referrer: Digest,
         media_type: &str,
     ) -> Option<Vec<u8>> {
-        // No upstream is asked for it.
+        // It is never fetched from an upstream.
         self.is_pushed(repository, &referrer).await.ok().filter(|is| *is)?;
         let (_, manifest) = self.manifest_for_scan(repository, &Reference::Digest(referrer)).await.ok()??;
         let layer =
@@ -154,7 +154,7 @@ impl Registry {
         self.scope.run_blocking("read a referrer", read).await.ok()?
     }
 
-    /// The report behind a verdict, if it can be had.
+    /// The report behind a verdict, if available.
     pub async fn full_report(
         &self,
         scope: ScopeId,

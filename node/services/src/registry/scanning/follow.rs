@@ -18,18 +18,19 @@ use super::{RematchJob, ScanFailure, ScanObstacle, ScanTarget, ScanWants, failur
 use crate::directory::DirectorySnapshot;
 use crate::registry::Registry;
 
-/// The least time between two looks, and the most while a project asks for scans.
+/// The minimum interval between two checks, and the maximum while a project asks for scans.
 const PAUSE: Duration = Duration::from_millis(200);
 const LOOK: Duration = Duration::from_secs(1);
 
-/// How often it is checked whether this site can scan, if nothing has changed that tells.
+/// The interval for rechecking whether this site can scan, if no change prompts it.
 const REVIEW: Duration = Duration::from_secs(15);
 
-/// How often all images of a project are looked at, and how soon again if the board had no room or the sweep failed.
+/// The interval between sweeps over all images of a project, and the retry delay if the queue was full or the sweep
+/// failed.
 const SWEEP: Duration = Duration::from_secs(6 * 3600);
 const SWEEP_AGAIN: Duration = Duration::from_secs(60);
 
-/// How often a proxy cache is looked at: what comes into it writes no record.
+/// The interval between sweeps of a proxy cache, where new content writes no record.
 const CACHE_SWEEP: Duration = Duration::from_secs(30);
 
 /// The first and the longest pause after a `rematch` that left work undone.
@@ -38,15 +39,15 @@ const REMATCH_PAUSES: (Duration, Duration) = (Duration::from_secs(60), Duration:
 /// Records read at once.
 const PAGE: usize = 256;
 
-/// For which projects this site scans unasked.
+/// The projects for which this site scans automatically.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct SiteStanding {
     pub(super) serving: BTreeSet<ScopeId>,
-    /// Why it does not for one of the others.
+    /// The reason why it does not scan for one of the other projects.
     pub(super) obstacle: Option<ScanObstacle>,
 }
 
-/// When a project was last swept, for which duty.
+/// The time and scan settings of a project's last sweep.
 struct Swept {
     duty: ScanDuty,
     due: Duration,
@@ -64,9 +65,9 @@ struct Follower {
     /// The projects whose verdicts this site makes with Trivy.
     with_trivy: Vec<ScanDuty>,
     swept: BTreeMap<ScopeId, Swept>,
-    /// The last record that was looked at, in the order of arrival.
+    /// The last record processed, in order of arrival.
     place: Option<u64>,
-    /// The databases that were last looked for. `None`: there may be newer ones.
+    /// The database settings at the last fetch. `None`: there may be newer databases.
     databases: Option<[Option<(RepositoryName, Tag)>; 2]>,
     /// The epochs that were behind the database when `rematch` was last started.
     behind: BTreeSet<(ScopeId, NodeKey)>,
@@ -75,7 +76,7 @@ struct Follower {
 }
 
 impl Registry {
-    /// Scans what is to be scanned, as long as it is polled. Until a project asks for scans, it only reads the directory.
+    /// Finds and runs scans for as long as it is polled. Until a project asks for scans, it only reads the directory.
     pub async fn follow_scans(&self) {
         tokio::join!(Box::pin(self.follow_projects()), Box::pin(self.work_off_scans()));
     }
@@ -120,7 +121,7 @@ impl Registry {
         Ok(())
     }
 
-    /// Finds out for which projects this site can scan, and tells the other sites.
+    /// Determines the projects for which this site can scan, and announces them to the other sites.
     async fn review(&self, seen: &mut Follower) {
         let mut standing = SiteStanding::default();
         seen.duties = self.scan_duties().into_iter().map(|duty| (duty.scope, duty)).collect();
@@ -166,7 +167,7 @@ impl Registry {
     async fn follow_records(&self, seen: &mut Follower) -> Result<(), ScanFailure> {
         let mut place = match seen.place {
             Some(place) => place,
-            // The sweeps find what came before.
+            // The sweeps cover earlier records.
             None => self.last_place().await.map_err(failure)?,
         };
         let databases =
@@ -208,7 +209,7 @@ impl Registry {
             return Ok(());
         }
         self.consider_scan(duty, &image, Urgency::Pushed).await?;
-        // Another site's SBOM may be what an image waited for.
+        // An image may have been waiting for another site's SBOM.
         if let Some(Ok(Value::Pushed(value))) = held.value.as_deref().map(|bytes| Value::read(body.kind, bytes))
             && let Some(digest) = value.subject.filter(|_| duty.wants.sbom)
         {
@@ -269,7 +270,7 @@ impl Registry {
                 swept.cache_due = now + CACHE_SWEEP;
                 for image in self.cached_manifests(duty.scope) {
                     breathe().await;
-                    // The next sweep reports what fails.
+                    // The next sweep reports failures.
                     let _ = self.consider_scan(duty, &image, Urgency::Pushed).await;
                 }
             }

@@ -1,7 +1,7 @@
-//! Scans of images: who scans what and when, the engines, and what is kept of the results.
+//! Image scanning: scheduling across sites, the engines, and the storage of results.
 //!
-//! `follow` finds the images that lack a verdict and puts them on the `board`; `run` scans them; `results` writes verdicts,
-//! and `evidence` the referrers. Nothing of the board is stored: after a restart it is found again.
+//! `follow` finds the images that lack a verdict and queues them on the `board`; `run` scans them; `results` writes
+//! verdicts, and `evidence` the referrers. The queue is not stored: it is rebuilt after a restart.
 
 pub(super) mod adapter;
 mod adapter_choice;
@@ -55,12 +55,12 @@ impl std::fmt::Display for ScanTarget {
     }
 }
 
-/// What the node's configuration adds.
+/// The scan setup from the node's configuration.
 #[derive(Debug)]
 struct ScanSetup {
     config: ScanConfig,
     folder: ScannerFolder,
-    /// One for each image that may be worked on. Who waits longest is next, so scans and matches take turns.
+    /// One permit for each image in progress. The semaphore is FIFO, so scans and matches take turns.
     turns: Arc<Semaphore>,
 }
 
@@ -69,9 +69,9 @@ struct ScanSetup {
 pub(super) struct ScanningState {
     setup: OnceLock<ScanSetup>,
     board: Mutex<Board>,
-    /// A scan was put on the board.
+    /// Signals that a scan was queued.
     queued: Notify,
-    /// A scan left the board or ended.
+    /// Signals that a scan ended or left the queue.
     ended: watch::Sender<()>,
     built_in: built_in::BuiltInState,
     standing: Mutex<follow::SiteStanding>,

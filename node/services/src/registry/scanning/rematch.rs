@@ -24,14 +24,14 @@ const REPORT: ScanWants = ScanWants { report: true, sbom: false };
 #[serde(deny_unknown_fields)]
 pub(in crate::registry) struct RematchJob {}
 
-/// What a run did.
+/// The result of a run.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub(in crate::registry) struct RematchReport {
     /// Whether a new database was unpacked.
     new_database: bool,
     /// Images whose SBOM was matched.
     matched: u64,
-    /// Images whose layers were read, because their SBOM could not be had.
+    /// Images whose layers were read, because their SBOM was unavailable.
     scanned: u64,
     /// Of both, those whose verdict was another site's.
     taken_over: u64,

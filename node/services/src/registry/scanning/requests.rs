@@ -1,4 +1,4 @@
-//! What people ask about scans: start one, stop it, its state and log, and the state of scanning at this site.
+//! User requests about scans: start, stop, state and log, and the scanning status of this site.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,19 +19,19 @@ use crate::registry::security::verdicts::SiteVerdict;
 use crate::registry::shelf::proven;
 use crate::registry::{InternalFault, Registry, ShelfError};
 
-/// The most manifests that are looked at below one index.
+/// The most manifests visited below one index.
 const MAX_MANIFESTS: usize = 2048;
 
-/// Why a request about scans is refused.
+/// The reason for rejecting a scan request.
 #[derive(Debug, thiserror::Error)]
 pub enum ScanRefusal {
-    /// No scanner reads it.
+    /// The artifact is not an image that a scanner can read.
     #[error("this artifact is no container image and names none, so it can't be scanned")]
     NoImage,
     /// Nothing to stop.
     #[error("no scan of this artifact waits or runs at this site")]
     NotRunning,
-    /// The board is full.
+    /// The scan queue is full.
     #[error("too many scans are waiting: try again later")]
     Full,
     /// An SBOM alone was asked for in a proxy cache.
@@ -40,15 +40,15 @@ pub enum ScanRefusal {
     /// This site can't scan.
     #[error(transparent)]
     Obstacle(#[from] ScanObstacle),
-    /// The artifact.
+    /// The artifact can't be read.
     #[error(transparent)]
     Shelf(#[from] ShelfError),
-    /// The job.
+    /// A job error.
     #[error(transparent)]
     Job(#[from] JobError),
 }
 
-/// What others than members are told in place of a scanner's error.
+/// The message that non-members get in place of a scanner's error.
 const FAILED: &str = "the scan failed; members of the project can read why";
 
 /// The site of a verdict, for callers who have logged in.

@@ -1,4 +1,4 @@
-//! What is kept of a scan: the verdict, if its findings changed, and the referrers.
+//! Storage of scan results: the verdict, if its findings changed, and the referrers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::{SbomDocument, ScanFailure, ScanLog, ScanOutput, ScanTarget, failure}
 use crate::registry::Registry;
 use crate::registry::security::verdicts::{SiteVerdict, verdict_topic};
 
-/// The repositories that are asked for a verdict on the same image.
+/// The most repositories searched for a verdict on the same image.
 const TWINS: usize = 32;
 
 /// An adapter's unchanged verdict is written again after this time, unless an epoch says that it still holds.
@@ -33,9 +33,9 @@ pub(super) struct ScanResult {
     pub(super) output: ScanOutput,
     /// Trivy's own report.
     pub(super) original: Option<Vec<u8>>,
-    /// Somebody asked for the scan: missing referrers are stored, and the statement is renewed.
+    /// Whether the scan was explicitly requested. Then missing referrers are stored, and the statement is renewed.
     pub(super) is_requested: bool,
-    /// This site is to state an epoch that covers the verdict.
+    /// Whether this site will write an epoch that covers the verdict.
     pub(super) epoch_follows: bool,
     pub(super) log: ScanLog,
 }
@@ -53,7 +53,7 @@ impl ScanTarget {
 }
 
 impl Registry {
-    /// The time of an image's latest scan that this site knows of. A scan that finds the same writes no verdict.
+    /// The time of an image's latest scan that this site knows of. A scan with unchanged findings writes no verdict.
     pub(in crate::registry) async fn last_scanned(
         &self,
         (scope, repository, digest): (ScopeId, &RepositoryName, &Digest),
@@ -74,7 +74,7 @@ impl Registry {
         self.store.meta().put_locals(vec![row]).await.map_err(failure)
     }
 
-    /// Keeps a result, also if the caller is dropped meanwhile. Returns whether the verdict now in force says the same.
+    /// Stores a result, even if the caller is dropped meanwhile. Returns whether the verdict now in force matches it.
     pub(super) async fn keep_result(&self, result: ScanResult) -> Result<bool, ScanFailure> {
         let this = self.clone();
         self.scope.run("keep a scan", async move { this.write_result(result).await }).await.map_err(failure)?
@@ -125,22 +125,22 @@ impl Registry {
         let is_kept = |kind, digest: &Digest| match kind {
             EvidenceKind::Sbom => verdict.sbom.is_none_or(|kept| kept == *digest),
             EvidenceKind::Report => verdict.report == Some(*digest),
-            // A statement of findings that have changed must not stay, also if no new one could be stored.
+            // A statement of outdated findings must be removed, even if no new one could be stored.
             EvidenceKind::Statement => statement.map_or(!is_new, |kept| kept == *digest),
         };
         self.remove_evidence(image, &authors, is_kept).await.map_err(failure)?;
         Ok(true)
     }
 
-    /// Stores a referrer if that is possible. The verdict does not depend on it.
+    /// Tries to store a referrer. The verdict does not depend on it.
     async fn try_to_store(&self, result: &ScanResult, scanner: &str, what: &str, new: NewEvidence) -> Option<Digest> {
         let (subject, _) = result.manifest.as_ref().filter(|_| !result.duty.is_cache)?;
         let added = Box::pin(self.add_evidence(&result.image, (subject, scanner), new)).await;
         added.inspect_err(|cause| (result.log)(&format!("the {what} is not stored: {cause}"))).ok()
     }
 
-    /// Stores an SBOM, unless one with the same packages is there. Beside a report, only the one that the verdict names is
-    /// believed: it will be matched again, and anybody who may push can add referrers.
+    /// Stores an SBOM, unless one with the same packages exists. With a report, only the SBOM that the verdict names is
+    /// trusted: it will be matched again, and anybody who may push can add referrers.
     async fn keep_sbom(
         &self,
         result: &ScanResult,
@@ -239,7 +239,8 @@ impl Registry {
         Ok((Arc::new(verdict), true))
     }
 
-    /// The verdict of the same image in another repository of the project: a copy begins no grace anew.
+    /// The verdict of the same image in another repository of the project, so that a copy does not restart the grace
+    /// period.
     async fn verdict_elsewhere(&self, result: &ScanResult) -> Result<Option<Arc<ScanVerdict>>, MetaError> {
         let ScanResult { image, duty, manifest, .. } = result;
         let Some(config) = manifest.as_ref().and_then(|(_, manifest)| manifest.config()) else { return Ok(None) };
@@ -267,8 +268,8 @@ impl Registry {
             self.store.meta().put_locals(vec![(image.time_name(), None)]).await.map_err(failure)?;
         }
         let verdicts = self.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
-        // A verdict may arrive before the record of its image, so only a delete counts. Each site tidies after itself, and
-        // after sites that no longer scan.
+        // A verdict may arrive before the record of its image, so only a delete counts. Each site cleans up after
+        // itself, and after sites that no longer scan.
         let is_deleted =
             self.store.meta().deleted_manifest(&image.repository, &image.digest).await.map_err(failure)?.is_some();
         let is_ours = |one: &SiteVerdict| one.author == me || self.epoch_of(&image.scope, &one.author).is_none();

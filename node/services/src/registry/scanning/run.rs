@@ -1,4 +1,4 @@
-//! Takes scans from the board and runs them.
+//! The worker that dequeues scans and runs them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,13 +40,13 @@ impl Registry {
         queued
     }
 
-    /// Tells those who wait for a scan, and the console, that its state has changed.
+    /// Notifies waiters and the console that a scan's state has changed.
     pub(super) fn scan_changed(&self, image: &ScanTarget) {
         self.announce_image(image.scope, image.repository.clone());
         self.scanning.ended.send_replace(());
     }
 
-    /// Starts each scan when it is due and has its turn.
+    /// Starts each scan when it is due and a slot is free.
     pub(super) async fn work_off_scans(&self) {
         let Ok(setup) = self.scan_setup() else { return };
         loop {
@@ -93,7 +93,7 @@ impl Registry {
         self.scanning.queued.notify_one();
     }
 
-    /// Notes the end of a scan that writes no verdict, for webhooks.
+    /// Records the webhook event for the end of a scan that writes no verdict.
     pub(super) fn note_scan(&self, kind: RegistryEventType, image: &ScanTarget, details: Value, by: Option<&str>) {
         self.note_event(NotedEvent::of_image(kind, (&image.repository, image.digest), details), by);
     }
@@ -148,7 +148,7 @@ impl Registry {
                 let scan = self.scan_with_adapter(adapter, &image.repository, &image.digest, wants, log);
                 let mut output = self.within(time, Box::pin(scan)).await?;
                 if let Some(report) = &mut output.report {
-                    // An adapter need not say how old its database is, and must not date it ahead.
+                    // An adapter may omit the date of its database, and must not date it in the future.
                     report.database =
                         Some(report.database).filter(|made| made.0 > 0).map_or(self.now(), |made| made.min(self.now()));
                     if report.scanner.name.is_empty() {
@@ -167,7 +167,7 @@ impl Registry {
                     self.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
                 wants.report |= !verdicts.is_empty() && self.database(DatabaseKind::Vulnerabilities).is_some();
                 if self.lacks_database(wants) {
-                    // Why it failed is for administrators: `status` shows it.
+                    // The error is for administrators: `status` shows it.
                     let _ = self.fetch_databases(trivy, &|_| {}).await;
                 }
                 if self.lacks_database(wants) {
@@ -206,7 +206,8 @@ impl Registry {
         }
     }
 
-    /// Queues the platforms of an index that another site has pulled through a proxy cache. That site does not tell which.
+    /// Queues the platforms of an index that another site has pulled through a proxy cache. That site does not report
+    /// which it pulled.
     fn queue_cached_platforms(&self, index: &ScanTarget, bytes: &[u8], wants: ScanWants) {
         let Some(place) = self.mirror.place(&index.repository) else { return };
         let named: Vec<_> = place.proxied.platforms.iter().map(String::as_str).collect();

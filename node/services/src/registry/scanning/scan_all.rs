@@ -1,4 +1,4 @@
-//! The job `scan-all`: scans every image again from its layers. Harbor's permissions to scan all reach this kind and no other.
+//! The job `scan-all`: rescans every image from its layers. Harbor's scan-all permissions apply to this job kind only.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(in crate::registry) struct ScanAllJob {
     project: Option<ProjectName>,
 }
 
-/// The images of a run, by how their scans ended.
+/// The images of a run, counted by scan outcome.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::registry) struct ScanTally {
@@ -74,7 +74,7 @@ impl JobKind for ScanAllJob {
                 epoch_follows: is_adapter,
             };
             let scanned = registry.scan_in_turn(images, order, job, &mut tally).await?;
-            // Trivy's epochs are stated by `rematch`.
+            // Trivy's epochs are written by `rematch`.
             if is_adapter {
                 registry.state_adapter_epoch(&scanned, began).await?;
             }
@@ -106,7 +106,7 @@ impl Registry {
         obstacle.filter(|_| able.is_empty()).map_or(Ok(able), Err)
     }
 
-    /// Scans images a few at a time, so that other scans come in between. Returns those that were scanned.
+    /// Scans images a few at a time, so that other scans can interleave. Returns those that were scanned.
     async fn scan_in_turn(
         &self,
         images: Vec<ScanTarget>,
@@ -241,7 +241,7 @@ impl Registry {
         Some((schedule, jobs.schedule(KIND).ok()?.next_run.map(Timestamp)))
     }
 
-    /// Sets that schedule. `label` is Harbor's type, such as `Daily`.
+    /// Sets the schedule of scans of all images. `label` is Harbor's type, such as `Daily`.
     pub async fn schedule_scan_all(
         &self,
         permit: &SystemPermit,

@@ -1,4 +1,4 @@
-//! What an engine is asked for and gives back, and what others may know of a scan.
+//! The inputs and outputs of a scan engine, and the scan state visible to other modules.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use protocol::Timestamp;
 use scanners::{ScanReport, ScannerName};
 use wire::scanning::ScanPhase;
 
-/// What an engine is to produce.
+/// The results requested from an engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScanWants {
     /// The vulnerabilities.
@@ -24,7 +24,7 @@ pub struct SbomDocument {
     pub bytes: Vec<u8>,
 }
 
-/// What an engine produced.
+/// The results of an engine.
 #[derive(Clone, Debug, Default)]
 pub struct ScanOutput {
     /// The vulnerabilities.
@@ -33,28 +33,28 @@ pub struct ScanOutput {
     pub sbom: Option<SbomDocument>,
 }
 
-/// Why an attempt failed. Members of the project read the text.
+/// The error of a failed attempt. Members of the project can read the text.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct ScanFailure(pub String);
 
-/// Takes a line for the log of a scan. Members of the project read it.
+/// A sink for the log lines of a scan. Members of the project can read them.
 pub type ScanLog = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// A scan at this site that waits, runs, failed or was stopped.
+/// A pending, running, failed or stopped scan at this site.
 #[derive(Clone, Debug)]
 pub struct ScanState {
-    /// How far it is.
+    /// The current phase.
     pub phase: ScanPhase,
-    /// What it is to produce.
+    /// The requested results.
     pub wants: ScanWants,
-    /// When it was asked for.
+    /// The time it was requested.
     pub started: Timestamp,
-    /// When it ended.
+    /// The time it ended.
     pub ended: Option<Timestamp>,
-    /// Why the last attempt failed.
+    /// The error of the last attempt.
     pub error: Option<String>,
-    /// When the next attempt begins, after a failed one.
+    /// The time of the next attempt, after a failure.
     pub retry: Option<Timestamp>,
 }
 
@@ -63,7 +63,7 @@ pub struct ScanState {
 pub struct BuiltInScanner {
     /// Its name and version.
     pub scanner: ScannerName,
-    /// When its database was made; `None`: it has none yet.
+    /// The build time of its database; `None`: it has none yet.
     pub database: Option<Timestamp>,
 }
 

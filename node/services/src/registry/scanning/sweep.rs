@@ -1,4 +1,4 @@
-//! Finds the images that lack what their project asks for.
+//! Finds the images that lack the scan results their project requires.
 
 use std::time::Duration;
 
@@ -19,11 +19,11 @@ use crate::registry::Registry;
 /// Names and digests read at once.
 const PAGE: usize = 256;
 
-/// For how long a tag that another site pulled through a proxy cache is a reason to scan.
+/// The period during which a tag that another site pulled through a proxy cache triggers a scan.
 const OBSERVED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
 impl Registry {
-    /// What an image lacks; `None`: nothing.
+    /// Returns the scan results that an image lacks; `None` if it has all.
     pub(super) async fn missing_of(&self, duty: &ScanDuty, image: &ScanTarget) -> Result<Option<ScanWants>, MetaError> {
         let verdicts = self.verdicts_of(image.scope, &image.repository, &image.digest).await?;
         let verdict = verdicts.iter().find(|one| duty.counts(&one.site));
@@ -50,7 +50,8 @@ impl Registry {
             }
             return Ok(Queued::Known);
         };
-        // What the last scan could not store is tried again by the next sweep, not because of that scan's own records.
+        // Results that the last scan could not store are retried by the next sweep, not in reaction to that scan's own
+        // records.
         let has_succeeded = self.scan_board().state(image).is_some_and(|state| state.phase == ScanPhase::Success);
         if (has_succeeded && urgency != Urgency::Background) || !self.seems_an_image(image).await.map_err(failure)? {
             return Ok(Queued::Known);
@@ -64,7 +65,7 @@ impl Registry {
         Ok(self.queue_scan(image, ScanOrder::automatic(wants, urgency), self.wait_for_turn(duty, image, pusher)))
     }
 
-    /// Queues a scan of what a site without a scanner has pulled by tag through a proxy cache.
+    /// Queues a scan of an image that a site without a scanner has pulled by tag through a proxy cache.
     pub(super) async fn consider_observed(&self, duty: &ScanDuty, held: &StoredRecord) -> Result<(), ScanFailure> {
         let (author, key) = (held.record.author(), held.record.body().and_then(|body| body.key.as_tag()));
         let value = held.value.as_deref().and_then(|bytes| Value::read(RecordKind::UPSTREAM_TAG, bytes).ok());
@@ -123,7 +124,7 @@ impl Registry {
         Ok(found)
     }
 
-    /// Considers all images of a project, as far as the board has room.
+    /// Considers all images of a project, until the queue is full.
     pub(super) async fn sweep(&self, duty: &ScanDuty) -> Result<(), ScanFailure> {
         for image in self.manifests_of_project(duty.scope).await.map_err(failure)? {
             breathe().await;

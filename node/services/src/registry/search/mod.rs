@@ -1,6 +1,6 @@
-//! The search through names, descriptions, tags, labels and annotations of all that a caller may see. No index is kept.
+//! Search over the names, descriptions, tags, labels and annotations that a caller may see. There is no index.
 //!
-//! Only what the caller may see is read and counted, so that the limits reveal nothing else. No other site is asked.
+//! Only visible content is read and counted, so that the limits reveal nothing else. No other site is queried.
 
 mod saved;
 mod terms;
@@ -24,17 +24,17 @@ use crate::policy::Sight;
 
 pub use terms::SearchTerms;
 
-/// Most repositories, and most artifacts, of one answer.
+/// Most repositories, and most artifacts, in one response.
 const MAX_FOUND: usize = 100;
 
-/// Most tags shown of an artifact, and the longest text that says why it matches.
+/// Most tags shown for an artifact, and the longest explanation of a match.
 const MAX_TAGS: usize = 10;
 const MAX_REASON: usize = 200;
 
-/// After this time a search answers with what it has.
+/// The timeout after which a search returns partial results.
 const LONGEST: Duration = Duration::from_secs(10);
 
-/// What is known of an artifact. The manifest and the configuration are read only if the rest does not decide.
+/// The searchable data of an artifact. The manifest and the configuration are read only if the rest does not decide.
 #[derive(Default)]
 struct Facts {
     tags: Vec<Tag>,
@@ -46,7 +46,7 @@ struct Facts {
 }
 
 impl Facts {
-    /// What meets a term, for people; empty if that needs no saying.
+    /// Describes the match of a term for users; empty if it needs no explanation.
     fn meets(&self, term: &SearchTerm) -> Option<String> {
         let has = |text: &str, part: &str| text.to_lowercase().contains(part);
         let tag = |part: &str| self.tags.iter().find(|tag| has(tag.as_str(), part)).map(|tag| format!("tag {tag}"));
@@ -76,7 +76,7 @@ impl Facts {
     }
 }
 
-/// The terms that the name and the description of a repository leave to its artifacts.
+/// Returns the terms that a repository's name and description do not match, which its artifacts must match.
 fn open_terms<'t>(terms: &'t [SearchTerm], repository: &RepositoryView) -> Vec<&'t SearchTerm> {
     let text = format!("{}\n{}", repository.name, repository.description.to_lowercase());
     terms.iter().filter(|term| !matches!(term, SearchTerm::Word(word) if text.contains(word))).collect()
@@ -114,7 +114,7 @@ impl Registry {
         all.iter().any(|project| self.confines_any(site, project))
     }
 
-    /// The repositories and artifacts that meet all terms.
+    /// Finds the repositories and artifacts that match all terms.
     ///
     /// # Errors
     /// [`ShelfError::TooMany`] if the caller sees too many repositories.
@@ -148,7 +148,8 @@ impl Registry {
         Ok(found)
     }
 
-    /// Adds the artifacts of a repository that meet the terms, until `left` artifacts are examined or the time is at `end`.
+    /// Adds the artifacts of a repository that match the terms, until `left` artifacts are examined or `end` is
+    /// reached.
     async fn search_repository(
         &self,
         name: &RepositoryName,

@@ -1,4 +1,4 @@
-//! The searches that people saved. They are local values, not records: their texts can name private things.
+//! Users' saved searches. They are local values, not records, because their texts can name private things.
 
 use std::collections::BTreeSet;
 
@@ -10,20 +10,20 @@ use crate::policy::{Sight, VisibleDirectory};
 use crate::registry::governed::invalid;
 use crate::registry::{InternalFault, Registry};
 
-/// Most searches of one person, and the longest name.
+/// Most searches of one user, and the longest name.
 const MAX_SAVED: usize = 100;
 const MAX_NAME: usize = 100;
 
-/// What the names of all rows begin with.
+/// The prefix of all row names.
 const ROWS: &str = "searches.";
 
-/// The owner in the name of a row. Two sites may have given one id to two people.
+/// The owner's part of a row name. Two sites may have given one id to two users.
 fn owner_key(user: &UserEntry) -> String {
     format!("{}.{:?}/", user.is.id, user.name)
 }
 
 impl Registry {
-    /// What the names of the caller's rows begin with; `None` for a robot.
+    /// The prefix of the caller's row names; `None` for a robot.
     fn saved_search_prefix(&self, sight: &Sight) -> Option<String> {
         self.directory.read(|book| {
             let user = VisibleDirectory { book, sight: *sight }.own_account()?;
@@ -58,7 +58,7 @@ impl Registry {
             .collect())
     }
 
-    /// Saves a search under a name, in place of one with that name. `None` deletes it.
+    /// Saves a search under a name, replacing any with that name. `None` deletes it.
     pub async fn save_search(&self, sight: &Sight, name: &str, q: Option<String>) -> Result<(), DirectoryError> {
         let _turn = self.saving_search.lock().await;
         let saved = self.saved_searches(sight).await?;

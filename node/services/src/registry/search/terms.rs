@@ -1,4 +1,4 @@
-//! The text of a search, read as terms, all of which must apply. Letter case never matters. Pure.
+//! Parsing of a search text into terms, all of which must match. Matching is case-insensitive.
 
 use protocol::ProjectName;
 
@@ -9,9 +9,9 @@ const MAX_TERMS: usize = 16;
 /// One condition of a search, in lower case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SearchTerm {
-    /// A part of a name, description, tag, label or annotation.
+    /// A substring of a name, description, tag, label or annotation.
     Word(String),
-    /// A part of a tag.
+    /// A substring of a tag.
     Tag(String),
     /// The type of an artifact.
     Type(String),
@@ -21,7 +21,7 @@ pub(super) enum SearchTerm {
     Annotation(String),
 }
 
-/// A search.
+/// A parsed search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SearchTerms {
     pub(super) project: Option<ProjectName>,
@@ -43,10 +43,10 @@ fn split(text: &str) -> Result<Vec<String>, String> {
 }
 
 impl SearchTerms {
-    /// Reads a search.
+    /// Parses a search.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// A message that describes the mistake.
     pub fn parse(text: &str) -> Result<Self, String> {
         if text.len() > MAX_TEXT {
             return Err(format!("a search may have at most {MAX_TEXT} bytes"));
@@ -81,7 +81,7 @@ impl SearchTerms {
     }
 }
 
-/// Whether a key and its value are what `KEY` or `KEY=PART` asks for. The last parts of a key are enough, such as `source`.
+/// Whether a key and its value match `KEY` or `KEY=PART`. The last segments of a key are enough, such as `source`.
 pub(super) fn is_pair(wanted: &str, key: &str, value: &str) -> bool {
     let (wanted_key, part) = wanted.split_once('=').unwrap_or((wanted, ""));
     let is_key = key.to_lowercase().strip_suffix(wanted_key).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));

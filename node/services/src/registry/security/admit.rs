@@ -1,4 +1,4 @@
-//! The one place where a gate or a denial stops bytes: reads of manifests call `admit_manifest`, `read_blob` and mounts
+//! The single enforcement point of gates and denials: reads of manifests call `admit_manifest`, `read_blob` and mounts
 //! call `admit_blob`, and copies call `admit_copy`. State: hints.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -24,16 +24,16 @@ use crate::policy::{AccessTarget, Permission, Permit, PullRight, Resource, Verb,
 use crate::registry::mirror::{MirroredManifest, Served};
 use crate::registry::{BlobError, InternalFault, ManifestError, ReadableBlob, Registry};
 
-/// The most manifests that name a blob which are judged for one request.
+/// The most manifests naming a blob that are evaluated for one request.
 const MAX_NAMING: usize = 256;
 
-/// The longest that a pull waits for signatures that are elsewhere.
+/// The longest that a pull waits for remote signatures.
 pub(super) const EVIDENCE_WAIT: Duration = Duration::from_secs(20);
 
-/// The same where they could only spare it a warning.
+/// The longest wait if the signatures could only avoid a warning.
 const WARNING_WAIT: Duration = Duration::from_secs(1);
 
-/// Why an image is not served.
+/// The reasons why an image is not served.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}. To pull it, {}", self.reason(), .objections[0].advice)]
 pub struct PullRefusal {
@@ -62,7 +62,7 @@ impl PullRefusal {
     }
 }
 
-/// What makes admission quick. A hint that is lost or wrong changes no decision.
+/// Caches that speed up admission. A lost or wrong hint changes no decision.
 #[derive(Debug, Default)]
 pub(super) struct AdmissionHints {
     hasher: BuildHasherDefault<DefaultHasher>,
@@ -72,7 +72,7 @@ pub(super) struct AdmissionHints {
     waited: Memo<u64, Duration, 8192>,
 }
 
-/// What a caller reads.
+/// The content that a caller reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
     /// A manifest, to sign or push it.
@@ -82,7 +82,7 @@ pub(super) enum Part {
     Layers,
 }
 
-/// How far gates bind a caller. A denial binds everybody.
+/// The extent to which gates apply to a caller. A denial applies to everybody.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     Puller,
@@ -128,8 +128,8 @@ impl Registry {
         self.guarded(permit).is_some_and(|at| at.gates().any(|gate| at.rules.gates[gate].gate.mode != GateMode::Off))
     }
 
-    /// Lets a manifest go to the permit's holder, with a warning if a gate objects without binding the holder. Returns
-    /// false if `reserve` has no memory for judging it.
+    /// Admits a manifest for the permit's holder, with a warning if an objecting gate does not bind the holder. Returns
+    /// false if `reserve` grants no memory for evaluating it.
     pub(in crate::registry) async fn admit_manifest<Share>(
         &self,
         permit: &Permit<PullRight>,
@@ -167,7 +167,7 @@ impl Registry {
         let objections = self.judge(&at, &facts, Question::Pull).await?;
         let standing = self.standing(&at, holder);
         if facts.class == ContentClass::Evidence || (facts.class == ContentClass::Artifact && facts.is_runnable) {
-            // It needs no verdict, so its blobs are judged as at a pull.
+            // It needs no verdict, so its blobs are evaluated as at a pull.
             for blob in &facts.blobs {
                 Box::pin(self.judge_blob(&at, standing, blob)).await?;
             }
@@ -175,7 +175,7 @@ impl Registry {
         self.decide(&at, stored, (standing, Part::Layers), (facts, objections)).await.map(drop)
     }
 
-    /// Gives missing signatures and verdicts their chance, then refuses or returns a warning.
+    /// Waits for missing signatures and verdicts, then refuses or returns a warning.
     async fn decide(
         &self,
         at: &GuardedRepository,
@@ -188,7 +188,7 @@ impl Registry {
             let is_bound = |objection| part == Part::ManifestToRun && standing.is_bound(at, objection, part);
             let waits = standing == Standing::Puller || objections.iter().any(is_bound);
             if !std::mem::replace(&mut has_fetched, true) {
-                // Only a pull fetches the signatures of an upstream; those of other sites come by themselves.
+                // Only a pull fetches the signatures of an upstream; those of other sites arrive in the background.
                 let wait = if at.is_enforced() || at.proxy.is_some() { EVIDENCE_WAIT } else { WARNING_WAIT };
                 self.try_evidence(at, &facts, wait).await;
             } else if let Some(left) = self.ask_for_verdicts(at, &objections).filter(|_| waits) {
@@ -220,7 +220,7 @@ impl Registry {
         }))
     }
 
-    /// Fetches the signatures that are not here yet. Mostly they came ahead of the pull, and nothing is to do.
+    /// Fetches the signatures that are not here yet. Usually they arrived before the pull.
     pub(super) async fn try_evidence(&self, at: &GuardedRepository, facts: &ManifestFacts, wait: Duration) {
         let bring = async {
             if let Some(place) = &at.proxy {
@@ -240,13 +240,13 @@ impl Registry {
                     () = self.clock.sleep(wait) => {}
                 }
             };
-            // When too many wait, the signatures stay missing.
+            // If too many requests are waiting, the signatures stay missing.
             let _ = ground::workers::aside::wait_aside(Box::pin(bounded)).await;
         }
     }
 
-    /// Asks for the scans that are missing. Returns how long a pull may still wait for them: only the first pulls of an
-    /// image wait, and none that something else refuses.
+    /// Requests the missing scans. Returns how long a pull may still wait for them: only the first pulls of an image
+    /// wait, and none that is refused for another reason.
     fn ask_for_verdicts(&self, at: &GuardedRepository, objections: &[Objection]) -> Option<Duration> {
         let is_unscanned = |objection: &Objection| matches!(objection.cause, Cause::Gate(_, GateObjection::Unscanned));
         let (hints, now, mut longest) = (&self.security.hints, self.clock.monotonic(), Duration::ZERO);
@@ -294,7 +294,7 @@ impl Registry {
         }
     }
 
-    /// Lets a blob go to the permit's holder if an image that names it may.
+    /// Admits a blob for the permit's holder if an image that names it is admitted.
     pub(in crate::registry) async fn admit_blob(
         &self,
         permit: &Permit<PullRight>,
@@ -316,7 +316,8 @@ impl Registry {
             Err(ManifestError::Refused(refusal)) => refusal,
             outcome => return outcome.map_err(of_blob),
         };
-        // A blob that is not there is absent, as without a gate. An upstream is not asked for what would be refused.
+        // A missing blob is reported as absent, as without a gate. An upstream is not queried for a blob that would be
+        // refused.
         if at.proxy.is_none() {
             Box::pin(self.blob_by_name(permit, blob)).await?;
         }
@@ -334,7 +335,7 @@ impl Registry {
             return Ok(());
         }
         let manifests = self.manifests_needing(at, blob).await?;
-        // A list that was cut short may hide a runnable manifest.
+        // A truncated list may hide a runnable manifest.
         let (mut refusal, mut is_evidence, mut could_run) = (None, false, manifests.len() >= MAX_NAMING);
         let (mut is_of_artifact, mut is_of_refused_image) = (false, false);
         for manifest in manifests {
@@ -349,7 +350,7 @@ impl Registry {
             }
             objections.retain(|objection| standing.is_bound(at, objection, Part::Layers));
             match (objections.is_empty(), facts.class) {
-                // A manifest can call any blob a signature: it opens only blobs that no refused image names.
+                // A manifest can label any blob a signature, so it admits only blobs that no refused image names.
                 (true, ContentClass::Evidence) => {
                     is_evidence = true;
                     could_run |= facts.is_runnable;
@@ -390,7 +391,7 @@ impl Registry {
         refusal.or_else(|| (is_bound && !is_evidence).then(unnamed)).map_or(Ok(()), |refusal| Err(refusal.into()))
     }
 
-    /// The first 512 bytes of a blob. All of it is fetched for that.
+    /// Returns the first 512 bytes of a blob, after fetching all of it.
     async fn start_of_blob(&self, at: &GuardedRepository, blob: &Digest) -> Result<Vec<u8>, ManifestError> {
         let open = async {
             let Some(place) = &at.proxy else {
@@ -428,7 +429,7 @@ impl Registry {
     }
 }
 
-/// The same failure for a request of a blob.
+/// Converts a manifest error for a blob request.
 fn of_blob(error: ManifestError) -> BlobError {
     if let ManifestError::Fault(fault) = error {
         return fault.into();

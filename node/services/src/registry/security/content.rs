@@ -1,10 +1,10 @@
-//! What a manifest is to gates and scanners, and how they read it, whether it was pushed or is cached.
+//! Classification and reading of pushed or cached manifests, for gates and scanners.
 
 use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName};
 
 use crate::registry::{InternalFault, ManifestError, Registry};
 
-/// The beginnings of the media types of layers that speak about an image, and that no runtime unpacks.
+/// Media type prefixes of layers that describe an image, and that no runtime unpacks.
 const EVIDENCE: [&str; 14] = [
     "application/vnd.dev.cosign.simplesigning.",
     "application/vnd.dev.sigstore.bundle",
@@ -42,7 +42,7 @@ const MODELS_AND_MODULES: [&str; 5] = [
     "application/vnd.w3c.wasm.",
 ];
 
-/// Ends of the media types of layers that Trivy can't read, each with the reason.
+/// Media type suffixes of layers that Trivy can't read, each with the reason.
 const UNREADABLE: [(&str, &str); 2] =
     [("+encrypted", "its layers are encrypted"), (".nydus.blob.v1", "its layers are in the format of Nydus")];
 
@@ -104,7 +104,7 @@ pub(super) fn is_document(start: &[u8]) -> bool {
     text.first().is_some_and(|first| b"{[<#S".contains(first)) && !is_archive(start)
 }
 
-/// What a manifest is.
+/// The class of a manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ContentClass {
     /// A list of manifests.
@@ -157,7 +157,7 @@ impl Registry {
         Ok(parsed.await?.ok())
     }
 
-    /// The name under which records speak of a repository: a proxy cache may have two for one.
+    /// The name that records use for a repository. In a proxy cache one repository may have two names.
     pub(in crate::registry) fn recorded_name(&self, repository: &RepositoryName) -> RepositoryName {
         self.mirror.place(repository).map_or_else(|| repository.clone(), |place| place.repository)
     }

@@ -1,4 +1,4 @@
-//! Digests that no site serves. Each is a record, which travels ahead of all others.
+//! Digests that no site serves. Each is a record that replicates ahead of all others.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use crate::registry::mirror::read_untyped_manifest;
 use crate::registry::projects::still_administers;
 use crate::registry::{InternalFault, ManifestError, Registry};
 
-/// How long the blobs of denied images are believed, and how many are kept.
+/// The cache lifetime of the blobs of denied images, and the most that are cached.
 const KEPT: Duration = Duration::from_secs(10);
 const MAX_BLOBS: usize = 100_000;
 
 /// The blobs of the denied images whose manifests are on this disk, also deleted ones.
 #[derive(Debug, Default)]
 pub(super) struct DeniedBlobs {
-    /// The denials that they were read for, and when.
+    /// The denials that they were read for, and the time of the read.
     read: Option<(DenialReasons, Duration)>,
     images: HashMap<Digest, Digest>,
 }

@@ -1,5 +1,5 @@
-//! Finds the manifests that speak about an image, and brings them to this site with their envelopes. State: what
-//! upstreams last listed.
+//! Finds the manifests attached to an image, and fetches them with their envelopes. State: the latest listings from
+//! upstreams.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,23 +16,23 @@ use crate::registry::attached::is_signature_type;
 use crate::registry::mirror::{MirrorError, MirroredManifest, ProxiedRepository};
 use crate::registry::{BlobError, InternalFault, ManifestError, ReadableBlob, Registry};
 
-/// The most referrers of one image that are looked at, and the most envelopes in them.
+/// The most referrers of one image that are examined, and the most envelopes in them.
 const MAX_REFERRERS: usize = 1000;
 const MAX_ENVELOPES: usize = 256;
 
-/// The most memory that the checks of one image take. Referrers past it are not looked at.
+/// The memory limit for the checks of one image. Referrers beyond it are ignored.
 const MAX_WEIGHT: usize = 4 << 20;
 
 /// The most referrers of one image that are fetched from an upstream.
 const MAX_FROM_UPSTREAM: usize = 32;
 
-/// How long an upstream is not asked again about an image that a gate objects to.
+/// The minimum interval between upstream queries about an image that a gate objects to.
 const UPSTREAM_PAUSE: Duration = Duration::from_secs(60);
 
-/// By project, repository and image: the manifests that upstreams attach, and when they were asked.
+/// By project, repository and image: the manifests that upstreams attach, and the time of the query.
 pub(super) type UpstreamEvidence = Memo<(ScopeId, RepositoryName, Digest), (Arc<[Digest]>, Duration), { 4 << 20 }>;
 
-/// A manifest that speaks about an image.
+/// A manifest attached to an image.
 #[derive(Clone, Debug)]
 pub(super) struct Attachment {
     pub(super) manifest: Digest,
@@ -92,8 +92,8 @@ impl Registry {
         Ok(())
     }
 
-    /// Fetches the attachments of a cached image, unless that was tried a moment ago. While the upstream is away, its
-    /// last answers are in the cache.
+    /// Fetches the attachments of a cached image, unless that was tried recently. While the upstream is unreachable,
+    /// its last responses come from the cache.
     pub(super) async fn bring_from_upstream(
         &self,
         at: &GuardedRepository,

@@ -1,4 +1,4 @@
-//! What gates and denials add to `why denied` and `why pull`.
+//! The part of `why denied` and `why pull` that covers gates and denials.
 
 use protocol::record::ScopeId;
 use protocol::{Reference, RepositoryName};
@@ -18,7 +18,7 @@ impl Registry {
         at.is_some_and(|at| at.is_enforced())
     }
 
-    /// Adds what gates and denials say to the explanation of a pull that the account's rights allow.
+    /// Adds the results of gates and denials to the explanation of a pull that the account's rights allow.
     pub async fn explain_gates(
         &self,
         permit: &Permit<PullRight>,

@@ -1,7 +1,7 @@
-//! What is known of a manifest at this site. State: the facts that were read since the last commit.
+//! The facts about a manifest at this site. State: a cache of the facts read since the last commit.
 //!
-//! Any commit makes all cached facts stale. That needs no list of what a fact depends on, and reading them again takes a
-//! few lookups: signatures stay checked.
+//! Any commit invalidates the whole cache. That needs no dependency tracking, and reading facts again takes only a few
+//! lookups, because signature checks stay cached.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,14 +19,14 @@ use crate::policy::rights::matches;
 use crate::registry::mirror::ProxiedRepository;
 use crate::registry::{InternalFault, ManifestError, Registry};
 
-/// The most indexes above one manifest that are looked at.
+/// The most indexes above one manifest that are examined.
 const MAX_INDEXES: usize = 256;
 
 /// A repository with the rules of its project.
 #[derive(Debug)]
 pub(super) struct GuardedRepository {
     pub(super) rules: Arc<ProjectRules>,
-    /// Of a proxy cache's two names, the whole one.
+    /// The full name, if a proxy cache has two for it.
     pub(super) repository: RepositoryName,
     pub(super) proxy: Option<ProxiedRepository>,
 }
@@ -53,8 +53,8 @@ impl GuardedRepository {
         gates.filter(move |(_, patterns)| patterns.is_empty() || patterns.iter().any(covers)).map(|(at, _)| at)
     }
 
-    /// Whether a passing manifest of this class opens its blobs although a refused image names them. Any blob can be called
-    /// a signature, which no gate judges, or an artifact, which needs no verdict.
+    /// Whether a passing manifest of this class admits its blobs although a refused image names them. Any blob can be
+    /// labelled a signature, which no gate evaluates, or an artifact, which needs no verdict.
     pub(super) fn opens_any_blob(&self, class: ContentClass) -> bool {
         match class {
             ContentClass::Index | ContentClass::Image => true,
@@ -63,22 +63,22 @@ impl GuardedRepository {
         }
     }
 
-    /// Whether one of them can refuse a pull.
+    /// Whether any of its gates can refuse a pull.
     pub(super) fn is_enforced(&self) -> bool {
         self.gates().any(|gate| self.rules.gates[gate].gate.mode == GateMode::Enforce)
     }
 }
 
-/// Commits, the version of the book, and the generation of facts that no commit shows.
+/// The commit count, the directory version, and the generation of facts that change without a commit.
 type Stamp = (u64, u64, u64);
 
 pub(super) type FactsMemo = Memo<(RepositoryName, Digest), (Stamp, Arc<ManifestFacts>), { 16 << 20 }>;
 
-/// See the module.
+/// The facts about a manifest that gates and denials evaluate.
 #[derive(Debug)]
 pub(super) struct ManifestFacts {
     pub(super) class: ContentClass,
-    /// Whether a runtime would unpack its layers. That is so of cosign's tags and buildx's attestations too.
+    /// Whether a runtime would unpack its layers. That is also true of cosign's tags and buildx's attestations.
     pub(super) is_runnable: bool,
     /// The reason for which Trivy can't read it.
     pub(super) unscannable: Option<&'static str>,
@@ -88,13 +88,13 @@ pub(super) struct ManifestFacts {
     pub(super) denied: Option<Digest>,
     pub(super) blobs: Vec<Digest>,
     pub(super) children: Vec<Digest>,
-    /// Of all `digests`.
+    /// The attachments of all `digests`.
     pub(super) attachments: Vec<Attachment>,
     pub(super) verdicts: Vec<SiteVerdict>,
     /// The positions of the gates and of the exceptions that apply to its repository.
     pub(super) gates: Vec<usize>,
     pub(super) exceptions: Vec<usize>,
-    /// Whether its blobs were noted as those of an image that passes.
+    /// Whether its blobs were recorded as those of a passing image.
     pub(super) is_noted: AtomicBool,
 }
 

@@ -1,5 +1,5 @@
-//! Fetches and checks signatures when their records arrive, so that a site has them when its uplink is down. State: how
-//! far the records were read, and the images whose signatures could not be fetched yet.
+//! Fetches and checks signatures when their records arrive, so that a site has them when its uplink is down. State: the
+//! cursor in the records, and the images whose signatures could not be fetched yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -19,29 +19,31 @@ use crate::registry::{InternalFault, ManifestError, Registry};
 /// Records read at once.
 const PAGE: usize = 256;
 
-/// The least time between two rounds, and the longest while something is left to do.
+/// The minimum interval between rounds, and the maximum while work is left.
 const PAUSE: Duration = Duration::from_millis(100);
 const RETRY: Duration = Duration::from_secs(5);
 
-/// The most images that are remembered for another try. Beyond that, all records are read again.
+/// The most images queued for a retry. Beyond that, all records are read again.
 const MAX_WAITING: usize = 10_000;
 
 type SignedImage = (ScopeId, RepositoryName, Digest);
 
 #[derive(Default)]
 struct Progress {
-    /// The version of the book, and in it the mesh's and the own signers of each project whose signatures are looked at.
+    /// The directory version, and hashes of the mesh's and the project's signers for each project whose signatures are
+    /// checked.
     signers: (u64, BTreeMap<ScopeId, (u64, u64)>),
     /// The last record that was read, in the order of arrival.
     place: u64,
     waiting: BTreeSet<SignedImage>,
     has_overflowed: bool,
     retried: Duration,
-    /// Tries without success, which lengthen the pause.
+    /// Failed attempts, which lengthen the pause.
     failures: u32,
 }
 
-/// A hash that changes with the trust entries of a scope. It copies nothing: it is taken of every project at each change.
+/// A hash that changes with the trust entries of a scope. It copies nothing, because it runs for every project at each
+/// change.
 fn versions_of_signers(book: &DirectorySnapshot, scope: Option<ScopeId>) -> u64 {
     let mut hasher = DefaultHasher::new();
     for id in book.items().ids(RecordKind::TRUST_ENTRY, scope) {
@@ -52,7 +54,7 @@ fn versions_of_signers(book: &DirectorySnapshot, scope: Option<ScopeId>) -> u64 
     hasher.finish()
 }
 
-/// What a record means for signatures.
+/// The effect of a record on signatures.
 enum News {
     Attached(RepositoryName, Digest),
     Deleted(Digest),
@@ -108,7 +110,7 @@ impl Registry {
         }
     }
 
-    /// Starts over if a project has other signers than before.
+    /// Starts over if a project's signers have changed.
     fn notice_signers(&self, progress: &mut Progress) {
         let changed = self.directory.read(|book| {
             let projects = book.projects().filter(|project| needs_signatures(book, project));
@@ -135,7 +137,7 @@ impl Registry {
             let is_idle = progress.signers.1.is_empty();
             let (records, place) =
                 meta.kept(progress.place, if is_idle { 0 } else { PAGE }).await.map_err(InternalFault::from)?;
-            // The book must know the projects of these records.
+            // The directory must know the projects of these records.
             self.directory.refresh().await.map_err(InternalFault::from)?;
             let before = progress.place;
             self.notice_signers(progress);

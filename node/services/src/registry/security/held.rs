@@ -26,7 +26,7 @@ use crate::registry::{InternalFault, ManifestError, Registry, ShelfError};
 /// The most tags that wait in one project.
 pub const MAX_HELD_TAGS: usize = 1000;
 
-/// How long a tag waits. Its image stays, untagged.
+/// The longest that a tag waits. Afterwards its image stays, untagged.
 const LONGEST_WAIT: Duration = Duration::from_secs(30 * 86_400);
 
 /// One lock for each repository whose tags are being pushed or promoted, so that an older push never overtakes a newer
@@ -58,7 +58,7 @@ fn not_stored(error: DirectoryError) -> ManifestError {
 }
 
 impl Registry {
-    /// What keeps an image from getting its tags, with its facts. Here a missing verdict always counts.
+    /// Returns an image's facts and the objections that block its tags. Here a missing verdict always counts.
     async fn obstacles(
         &self,
         at: &GuardedRepository,
@@ -92,7 +92,8 @@ impl Registry {
         let Some(at) = at.filter(|at| at.gates().any(|gate| holds(at, gate))) else {
             return self.publish_with_parts(publish).await.map(|()| false);
         };
-        // Half of it would leave an image without its tag or its wait, so it goes on when the client hangs up.
+        // Stopping halfway would leave an image with neither its tag nor a waiting tag, so this continues if the client
+        // disconnects.
         let registry = self.clone();
         let work = Box::pin(async move { registry.publish_held(&at, publish).await });
         self.scope.run("publish a tag that may wait", work).await.map_err(InternalFault::from)?
@@ -208,7 +209,7 @@ impl Registry {
                 return Ok(false);
             }
             let parsed = Manifest::parse(&stored.bytes, Some(&stored.media_type))?;
-            // The tag's history names who pushed.
+            // The tag's history names the original pusher.
             let act = Act { actor: held.pusher.as_str().into(), ..act.clone() };
             let publish = PublishManifest::of(repository, digest, &parsed, stored.bytes, self.store.due(), act);
             let publish = PublishManifest { source_pushed: self.source_pushed(repository, &digest).await?, ..publish };
@@ -238,7 +239,7 @@ impl Registry {
         })
     }
 
-    /// Adds what a listed tag waits for.
+    /// Adds the objections that block a listed tag.
     pub async fn explain_held(&self, permit: &ProjectPermit, held: &mut HeldTagInfo) -> Result<(), ManifestError> {
         let at = held.repository.parse().ok().and_then(|name| self.any_rules(permit.project().scope, &name));
         if let Some((at, digest)) = at.as_ref().zip(held.digest) {

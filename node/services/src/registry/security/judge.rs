@@ -10,23 +10,23 @@ use super::rules::{AppliedGate, GateOrigin, ProjectRules, TrustedSigner, format_
 use super::signatures::{Check, Statement};
 use crate::registry::{ManifestError, Registry};
 
-/// The most children of an index that a pull of the index looks at, and that other questions do.
+/// The most children of an index that are examined for a pull of the index, and for other questions.
 const CHILDREN_AT_PULL: usize = 64;
 const MAX_CHILDREN: usize = 1024;
 
-/// What is asked of an image.
+/// The kind of evaluation of an image.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Question<'a> {
-    /// May it be pulled? An index may, as long as one of its platforms may.
+    /// Whether it may be pulled. An index may if any of its platforms may.
     Pull,
-    /// May all of it be pulled?
+    /// Whether all of it may be pulled.
     Whole,
-    /// The same if all gates were enforced, or only the one of this name.
+    /// Like `Whole`, as if all gates were enforced, or only the one of this name.
     DryRun(Option<&'a str>),
 }
 
 impl Question<'_> {
-    /// The mode in which a gate counts.
+    /// Returns a gate's effective mode.
     pub(super) fn mode_of(self, applied: &AppliedGate) -> GateMode {
         match self {
             Self::Pull | Self::Whole => applied.gate.mode,
@@ -48,10 +48,10 @@ pub(super) enum Cause {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Objection {
-    /// The manifest that it is about.
+    /// The manifest that it concerns.
     pub(super) image: Digest,
     pub(super) cause: Cause,
-    /// Otherwise it is a warning.
+    /// Whether it refuses the pull. Otherwise it is a warning.
     pub(super) refuses: bool,
 }
 
@@ -90,7 +90,7 @@ impl ManifestFacts {
         })
     }
 
-    /// Whether it is signed as a gate asks, and whether that rests on a signature that nothing could verify.
+    /// Whether it is signed as a gate requires, and whether that rests on a signature that nothing could verify.
     fn is_signed(&self, rules: &ProjectRules, applied: &AppliedGate, now: Timestamp) -> (bool, bool) {
         let format = if let GateOrigin::ContentTrust(format) = applied.origin { Some(format) } else { None };
         let is_named = |signer: &TrustedSigner| match format {
@@ -199,7 +199,7 @@ impl Registry {
         Ok(found)
     }
 
-    /// A runtime that has the layers asks for the index alone. So an index is refused if each of its images is.
+    /// A runtime that has the layers requests only the index. So an index is refused if each of its images is.
     async fn objections_to_all_platforms(
         &self,
         at: &GuardedRepository,

@@ -1,4 +1,4 @@
-//! A bounded map for what can be worked out again.
+//! A bounded cache for values that can be recomputed.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -6,7 +6,8 @@ use std::sync::{MutexGuard, PoisonError};
 
 use ground::cost::Mutex;
 
-/// Keeps values of at most `MOST` weight. When one half is full, the older half goes; what is read moves to the newer.
+/// A cache of at most `MOST` weight, in two halves. When the newer half is full the older is evicted; a read moves an
+/// entry to the newer.
 #[derive(Debug)]
 pub(super) struct Memo<K, V, const MOST: usize>(Mutex<Halves<K, V>>);
 

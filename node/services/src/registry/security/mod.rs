@@ -1,7 +1,7 @@
-//! What may be pulled: signatures, verdicts, gates and denied digests. Facts are cached; decisions are made at each pull.
+//! Pull admission: signatures, verdicts, gates and denied digests. Facts are cached; decisions are made at each pull.
 //!
-//! `rules` reads a project's rules from the book, `facts` what is known of an image, and `judge` compares the two. Every
-//! way to bytes asks `admit`.
+//! `rules` reads a project's rules from the directory, `facts` gathers the facts about an image, and `judge` compares
+//! the two. Every path to content goes through `admit`.
 
 mod admit;
 pub mod content;
@@ -35,7 +35,7 @@ pub(super) struct SecurityState {
     signatures: signatures::SignatureMemos,
     upstream: evidence::UpstreamEvidence,
     hints: admit::AdmissionHints,
-    /// Counts changes of facts that no commit shows.
+    /// Counts changes of facts that happen without a commit.
     generation: AtomicU64,
     denied_blobs: tokio::sync::Mutex<denials::DeniedBlobs>,
     tagging: held::TaggingLocks,

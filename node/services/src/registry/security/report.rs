@@ -1,4 +1,4 @@
-//! What the gates say of one image, or would say of a whole project.
+//! Gate reports for one image, and dry runs for a whole project.
 
 use protocol::record::governed::GateMode;
 use protocol::{Digest, Reference, RepositoryName};
@@ -13,18 +13,18 @@ use super::words;
 use crate::policy::{Permit, ProjectPermit, PullRight, Sight};
 use crate::registry::{InternalFault, LIST_ARTIFACTS, ManifestError, Registry, ShelfError};
 
-/// The most images that one request of a dry run judges.
+/// The most images that one request of a dry run evaluates.
 const IMAGES_AT_ONCE: usize = 200;
 
-/// The most objections that are told of one image.
+/// The most objections reported for one image.
 const MAX_TOLD: usize = 10;
 
-/// Which part of a dry run is asked for.
+/// The filters and paging of a dry run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DryRunQuery<'a> {
     /// Only the gates of this name.
     pub gate: Option<&'a str>,
-    /// The `next` of the answer before.
+    /// The `next` of the previous response.
     pub after: Option<&'a str>,
     /// Only images whose manifests this site has stored. Otherwise the others are fetched.
     pub only_here: bool,
@@ -37,7 +37,7 @@ fn outcome(objections: &[PullObjection]) -> PullOutcome {
 /// An image that a repository lists.
 struct ListedImage {
     digest: Digest,
-    /// `None`: they are in the store.
+    /// Its tags; `None`: they are in the store.
     tags: Option<Vec<String>>,
     pulled: Option<protocol::Timestamp>,
 }
@@ -86,7 +86,7 @@ impl Registry {
         })
     }
 
-    /// What this site would refuse if the gates of a project were enforced now: the next part of it.
+    /// Returns the next page of the images that this site would refuse if a project's gates were enforced now.
     pub async fn dry_run(
         &self,
         permit: &ProjectPermit,
@@ -130,7 +130,7 @@ impl Registry {
         Ok(run)
     }
 
-    /// The repositories of a project from one on, pushed and cached, by name.
+    /// The pushed and cached repositories of a project, by name, starting at `first`.
     async fn repositories_from(
         &self,
         permit: &ProjectPermit,
@@ -198,7 +198,8 @@ impl Registry {
             if facts.class == ContentClass::Evidence {
                 continue;
             }
-            // Signatures of cached images are fetched only for a gate that is on, so this site may never have asked.
+            // Signatures of cached images are fetched only for a gate that is on, so this site may never have fetched
+            // them.
             if !only_here || at.proxy.is_some() {
                 self.fetch_for_page(&at.repository, &facts.children).await?;
                 self.try_evidence(at, &facts, EVIDENCE_WAIT).await;

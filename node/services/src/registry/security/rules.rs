@@ -1,4 +1,4 @@
-//! The rules for the pulls of one project, read from the book: gates, Harbor's switches, exceptions, signers, denials.
+//! The pull rules of one project, read from the directory: gates, Harbor's switches, exceptions, signers, denials.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::memo::Memo;
 use crate::directory::{DirectorySnapshot, ProjectEntry, StoredItem};
 use crate::registry::{Registry, metadata};
 
-/// Harbor's switches that ask for a signature, each with the format it asks for.
+/// Harbor's switches that require a signature, each with its format.
 pub(in crate::registry) const CONTENT_TRUST: [(&str, SignatureFormat); 2] =
     [("enable_content_trust_cosign", SignatureFormat::Cosign), ("enable_content_trust", SignatureFormat::Notation)];
 
@@ -26,17 +26,17 @@ pub const SYSTEM_ALLOWLIST: &str = "system_cve_allowlist";
 /// Seconds for which a pull waits for a verdict under Harbor's switch.
 const SWITCH_WAIT: u64 = 10;
 
-/// Vulnerabilities that Harbor's switch does not count, as they are stored.
+/// The stored allowlist of vulnerabilities that Harbor's switch ignores.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KeptAllowlist {
     /// Their ids.
     pub items: Vec<String>,
-    /// When the list ends, in seconds since 1970.
+    /// The expiry of the list, in seconds since 1970.
     pub expires_at: Option<i64>,
 }
 
-/// Where a gate comes from.
+/// The origin of a gate.
 #[derive(Debug)]
 pub(super) enum GateOrigin {
     /// The whole mesh.
@@ -45,7 +45,7 @@ pub(super) enum GateOrigin {
     Project,
     /// One of Harbor's switches for signatures.
     ContentTrust(SignatureFormat),
-    /// Harbor's switch against vulnerable images, with the ids that it allows and until when.
+    /// Harbor's switch against vulnerable images, with the allowed ids and their expiry.
     PreventVulnerable(BTreeSet<String>, Timestamp),
 }
 
@@ -65,7 +65,7 @@ impl AppliedGate {
         matches!(self.origin, GateOrigin::ContentTrust(_) | GateOrigin::PreventVulnerable(..))
     }
 
-    /// Whether a signer's word counts for this gate. A project can't add signers to the floor.
+    /// Whether this gate trusts a signer. A project can't add signers to the floor.
     pub(super) fn trusts(&self, signer: &TrustedSigner, purpose: TrustPurpose) -> bool {
         !signer.entry.revoked && signer.entry.purposes.contains(&purpose) && !(signer.in_project && self.is_floor())
     }
@@ -90,14 +90,14 @@ pub(in crate::registry) const fn format_of_kind(kind: TrustKind) -> SignatureFor
 /// The denied digests of the mesh.
 pub(super) type DenialReasons = Arc<HashMap<Digest, Arc<str>>>;
 
-/// See the module.
+/// The pull rules of one project.
 #[derive(Debug)]
 pub(super) struct ProjectRules {
-    /// The version of the book that they were read from.
+    /// The directory version that they were read from.
     pub(super) version: u64,
     pub(super) scope: ScopeId,
     pub(super) project: ProjectName,
-    /// Also those that are off.
+    /// The gates, including those that are off.
     pub(super) gates: Vec<AppliedGate>,
     pub(super) exceptions: Vec<GateException>,
     pub(super) signers: Vec<TrustedSigner>,
@@ -133,12 +133,12 @@ pub(in crate::registry) fn enforces_gates(book: &DirectorySnapshot, project: &Pr
     has_content_trust(project) || is_on(project, PREVENT_VULNERABLE) || gates.any(|gate| gate.mode == GateMode::Enforce)
 }
 
-/// Whether signatures in a project are looked at.
+/// Whether signatures in a project are checked.
 pub(super) fn needs_signatures(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
     has_content_trust(project) || has_items(book, RecordKind::TRUST_ENTRY, project)
 }
 
-/// Whether anything could stop a pull in a project. It is asked at every pull, and allocates nothing.
+/// Whether anything could stop a pull in a project. It runs at every pull, and allocates nothing.
 fn is_guarded(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
     has_items(book, RecordKind::GATE, project)
         || !book.security().denied().is_empty()
@@ -171,7 +171,7 @@ fn switches(book: &DirectorySnapshot, project: &ProjectEntry) -> Vec<AppliedGate
         let list: KeptAllowlist = list.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         // Clients send 0 for "never".
         let ends = list.expires_at.and_then(|at| u64::try_from(at).ok()).filter(|at| *at > 0);
-        // Harbor serves what it has no scanner for.
+        // Harbor serves images for which it has no scanner.
         let has_scanner = has_scanner(book, project);
         let gate = PullGate {
             severity: Some(setting("severity").and_then(Severity::from_word).unwrap_or(Severity::Unknown)),
@@ -247,7 +247,7 @@ impl Registry {
         is_idle.then_some("prevent_vul refuses nothing yet: set scanner_database, or add a scanner")
     }
 
-    /// The rules of a project, if `wanted` says so of it.
+    /// The rules of a project, if `wanted` is true for it.
     pub(super) fn rules_if(
         &self,
         scope: ScopeId,

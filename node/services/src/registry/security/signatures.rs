@@ -24,16 +24,16 @@ const MAX_ENVELOPES: usize = 64;
 /// Larger envelopes are attestations.
 const MAX_SIGNATURE: u64 = 64 << 10;
 
-/// The most bytes of scan results and VEX statements that are kept of one manifest; later ones count for nothing.
+/// The most bytes of scan results and VEX statements kept for one manifest; later ones are ignored.
 const MAX_STATED: usize = 512 << 10;
 
 /// Larger outcomes stay in memory only: a small manifest can name large envelopes that its project has already paid for.
 const MAX_STORED: usize = 128 << 10;
 
-/// How long a rejection for a date is believed: the clock may have been wrong.
+/// The cache lifetime of a rejection based on a date, because the clock may have been wrong.
 const DATE_REJECTION: Duration = Duration::from_secs(600);
 
-/// What a valid envelope states.
+/// The statement of a valid envelope.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Statement {
     Signature,
@@ -44,7 +44,7 @@ pub(super) enum Statement {
     Other(String),
 }
 
-/// What one signer's entry makes of one envelope.
+/// The result of checking one envelope against one signer's entry.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Check {
     Valid { signed_by: String, until: Option<Timestamp> },
@@ -54,9 +54,9 @@ pub(super) enum Check {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct CheckedEnvelope {
     pub(super) format: SignatureFormat,
-    /// What it states, if a check is valid.
+    /// Its statement, if a check is valid.
     pub(super) statement: Option<Statement>,
-    /// By the position of the signer in the rules: the valid checks, or else the most telling rejection.
+    /// By the position of the signer in the rules: the valid checks, or else the most informative rejection.
     pub(super) checks: Vec<(usize, Check)>,
 }
 
@@ -65,7 +65,7 @@ pub(super) struct CheckedManifest {
     signers_hash: [u8; 32],
     checked: Timestamp,
     pub(super) envelopes: Vec<CheckedEnvelope>,
-    /// About how many bytes of memory it takes.
+    /// Its approximate size in memory, in bytes.
     #[serde(skip)]
     pub(super) weight: usize,
 }
@@ -85,10 +85,10 @@ pub(super) struct SignatureMemos {
     checked: Memo<(ScopeId, Digest, Digest), Arc<CheckedManifest>, { 8 << 20 }>,
     /// By fingerprint. `None`: the entry can't be read.
     signers: Memo<[u8; 32], Option<Arc<Signer>>, 256>,
-    /// By project, manifest and hash of the signers: the envelopes to read, with their sizes. A manifest whose envelopes are
-    /// missing is asked about at every pull.
+    /// By project, manifest and hash of the signers: the envelopes to read, with their sizes. A manifest whose
+    /// envelopes are missing is looked up at every pull.
     needed: Memo<(ScopeId, Digest, [u8; 32]), NeededEnvelopes, { 2 << 20 }>,
-    /// Turns to verify, by project.
+    /// Verification slots, by project.
     turns: WorkSlots,
 }
 
@@ -101,7 +101,7 @@ impl Default for SignatureMemos {
     }
 }
 
-/// The beginning of the names under which the outcomes of a manifest are stored; the subject follows.
+/// The prefix of the names under which the outcomes of a manifest are stored; the subject follows.
 pub(super) fn stored_name(scope: ScopeId, manifest: &Digest) -> String {
     format!("signature.{scope}.{manifest}.")
 }
@@ -139,7 +139,7 @@ fn statement(claim: Claim, subject: &Digest) -> Statement {
         gaps: report.gaps.clone(),
         ..ScanVerdict::default()
     };
-    // A statement does not say since when a finding is known, and each new one must not start a grace anew.
+    // A statement does not say since when a finding is known, and each new one must not restart the grace period.
     Statement::Verdict(Arc::new(verdict.with_findings(report.verdict_findings(Timestamp(0)), None)))
 }
 
@@ -179,7 +179,7 @@ impl Registry {
         })
     }
 
-    /// What the envelopes of a manifest say of `subject`; `None` while some of it is not at this site.
+    /// Checks the envelopes of a manifest for `subject`; `None` while some content is not at this site.
     pub(super) async fn checked_manifest(
         &self,
         at: &GuardedRepository,
@@ -200,7 +200,7 @@ impl Registry {
                 let checked = CheckedManifest { signers_hash: rules.signers_hash, checked: now, envelopes, weight: 0 };
                 let bytes = postcard::to_stdvec(&checked).unwrap_or_default();
                 let size = bytes.len();
-                // No record tells when a cached signature is gone, so nothing would remove its row.
+                // No record signals that a cached signature is gone, so nothing would remove its row.
                 if at.proxy.is_none()
                     && size <= MAX_STORED
                     && checked.envelopes.iter().any(|envelope| !envelope.checks.is_empty())

@@ -12,10 +12,10 @@ use storage::meta::MetaError;
 
 use crate::registry::Registry;
 
-/// A verdict, with what its record proves.
+/// A verdict with the provenance from its record.
 #[derive(Clone, Debug)]
 pub struct SiteVerdict {
-    /// What was found.
+    /// The findings.
     pub verdict: Arc<ScanVerdict>,
     /// The node that signed it.
     pub author: NodeKey,
@@ -42,7 +42,7 @@ fn value_of(kind: RecordKind, held: &StoredRecord) -> Option<Value> {
 }
 
 impl Registry {
-    /// The verdicts of an image, that of the newest database first. There are several if sites scanned it side by side.
+    /// The verdicts of an image, that of the newest database first. There are several if sites scanned it concurrently.
     pub(in crate::registry) async fn verdicts_of(
         &self,
         scope: ScopeId,

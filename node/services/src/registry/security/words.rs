@@ -1,4 +1,4 @@
-//! Objections and signatures in words.
+//! Text formatting of objections and signatures.
 
 use protocol::pull_gate::{CountedFindings, GateObjection};
 use protocol::record::governed::TrustPurpose;
@@ -13,12 +13,12 @@ use super::rules::{AppliedGate, GateOrigin, ProjectRules};
 use super::signatures::{Check, CheckedEnvelope, Statement};
 use crate::directory::is_hidden;
 
-/// Text of scanners, certificates and administrators, made safe for a client's terminal.
+/// Sanitizes text from scanners, certificates and administrators for a client's terminal.
 fn plain(text: &str) -> String {
     text.chars().take(1200).map(|c| if is_hidden(c) { ' ' } else { c }).collect()
 }
 
-/// A time to the minute.
+/// Formats a time to the minute.
 fn moment(at: Timestamp) -> String {
     format!("{} UTC", wire::time(at).to_string().chars().take(16).collect::<String>().replace('T', " "))
 }
@@ -133,7 +133,7 @@ fn unsigned(rules: &ProjectRules, applied: &AppliedGate, facts: &ManifestFacts, 
     }
 }
 
-/// Who may make an exception, and how.
+/// Returns a hint on who may make an exception, and how.
 fn exception(at: &GuardedRepository, applied: &AppliedGate, what: &str) -> String {
     let project = &at.rules.project;
     let (who, floor) = if applied.is_floor() {
@@ -148,13 +148,13 @@ fn exception(at: &GuardedRepository, applied: &AppliedGate, what: &str) -> Strin
     )
 }
 
-/// Why a digest is denied and what can be done; `None` if it is not.
+/// Returns the reason for a digest's denial and the remedy; `None` if it is not denied.
 pub(super) fn denial(rules: &ProjectRules, digest: &Digest) -> Option<(String, String)> {
     let message = format!("{digest} is denied: {}", plain(rules.denied.get(digest)?));
     Some((message, format!("a system administrator must lift the denial: portolan deny --lift {digest}")))
 }
 
-/// An objection to a manifest with these facts, or to one of its platforms.
+/// Formats an objection to a manifest with these facts, or to one of its platforms.
 pub(super) fn objection(
     at: &GuardedRepository,
     facts: &ManifestFacts,
@@ -227,7 +227,7 @@ pub(super) fn objection(
     }
 }
 
-/// One sentence for a client: the gate, and what it objects to.
+/// One sentence for a client, with the gate and its objection.
 pub(super) fn sentence(objection: &PullObjection) -> String {
     match (objection.gate.as_str(), objection.floor) {
         ("", _) => objection.message.clone(),

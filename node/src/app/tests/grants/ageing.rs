@@ -1,4 +1,4 @@
-//! What wrong clocks and old views do to changes and to the deletion of untagged images.
+//! The effect of wrong clocks and stale views on changes and on the deletion of untagged images.
 
 use protocol::{Digest, Manifest, Reference};
 use serde_json::{Value, json};

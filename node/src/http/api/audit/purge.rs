@@ -16,13 +16,13 @@ use services::jobs::{JobTiming, StoredSchedule};
 use storage::audit::{LONGEST_RETENTION, PurgeParameters};
 use wire::jobs::{JobInfo, JobLog, JobParameters, JobState, JobTrigger};
 
-/// Harbor's name of this kind of work.
+/// Harbor's name for this job type.
 const JOB: &str = "PURGE_AUDIT_LOG";
 
-/// Longest list of types or operations, in bytes: all there are fit several times.
+/// Longest list of types or operations, in bytes. All existing ones fit several times.
 const MAX_WORDS: usize = 4096;
 
-/// Harbor takes a schedule without a type and changes nothing.
+/// Harbor accepts a schedule without a type and changes nothing.
 const UNCHANGED: &str = "schedule.type is missing: nothing was changed";
 
 const HERE: &str = "/api/v2.0/system/purgeaudit";
@@ -79,7 +79,7 @@ fn run(ask: &Ask<'_>) -> Result<(JobInfo, JobLog), Error> {
     ask.call.registry().purge(ask.system()?, id(ask)?).ok_or_else(|| error::not_found("purge"))
 }
 
-/// What a client asks for.
+/// A client's request to run or schedule a purge.
 enum Wish {
     Now(PurgeParameters),
     Schedule { label: String, when: JobTiming, parameters: Option<PurgeParameters> },

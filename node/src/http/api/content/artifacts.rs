@@ -1,4 +1,4 @@
-//! Artifacts: listed, shown, copied and deleted, with what speaks about them and how they were built.
+//! Handlers that list, show, copy and delete artifacts, and return their accessories and build history.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashSet};
@@ -29,11 +29,11 @@ const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 /// The most tags that a warning names.
 const NAMED_TAGS: usize = 10;
 
-/// What can be asked for beyond a manifest.
+/// The additions that can be requested beyond a manifest.
 const ADDITIONS: [&str; 8] =
     ["build_history", "vulnerabilities", "values.yaml", "readme.md", "dependencies", "sbom", "license", "files"];
 
-/// Parameters that change no answer here; they are read so that a wrong one is refused.
+/// Parameters that have no effect here; they are parsed so that an invalid value is rejected.
 const NEVER_THERE: [&str; 2] = ["with_immutable_status", "with_inherited_accessory"];
 
 fn with(ask: &Ask<'_>, accessories: bool) -> Result<ArtifactExtras, Error> {
@@ -47,7 +47,7 @@ fn with(ask: &Ask<'_>, accessories: bool) -> Result<ArtifactExtras, Error> {
     })
 }
 
-/// What a client wants of artifacts.
+/// A client's filter and order for artifacts.
 #[derive(Debug)]
 struct Wanted<'a> {
     filter: &'a Filter,
@@ -57,7 +57,7 @@ struct Wanted<'a> {
     labels: Vec<u32>,
 }
 
-/// What is wanted of the tags of an artifact.
+/// A filter on the tags of an artifact.
 #[derive(Debug)]
 enum Tags<'a> {
     Any,
@@ -93,7 +93,7 @@ impl<'a> Wanted<'a> {
         Ok(Self { filter: &list.filter, sort: &list.sort, tags, all, labels })
     }
 
-    /// Whether it is the list as the store keeps it.
+    /// Whether the query has no filter and uses the store's order.
     fn is_as_kept(&self) -> bool {
         let mut sort = self.sort.iter().filter(|key| SORTED_BY.contains(&key.key.as_str()));
         let order = sort.next().is_none_or(|key| key.key == "push_time" && key.descending);
@@ -114,7 +114,7 @@ impl<'a> Wanted<'a> {
         }
     }
 
-    /// Those of many that are wanted.
+    /// Filters the candidates.
     fn of(&self, ask: &Ask<'_>, mut all: Vec<Candidate>) -> Vec<Candidate> {
         all.retain(|candidate| self.takes(candidate));
         if !self.labels.is_empty() {
@@ -157,7 +157,7 @@ impl<'a> Wanted<'a> {
         })
     }
 
-    /// By what is asked for; without that the one pushed last first.
+    /// Compares by the requested keys; by default the most recently pushed comes first.
     fn compare(&self, a: &Candidate, b: &Candidate) -> Ordering {
         let by = |key: &str| match key {
             "push_time" => a.view.pushed.cmp(&b.view.pushed),
@@ -175,7 +175,7 @@ impl<'a> Wanted<'a> {
     }
 }
 
-/// What artifacts can be ordered by.
+/// The sort keys of artifacts.
 const SORTED_BY: [&str; 7] = ["push_time", "pull_time", "size", "id", "digest", "repository_name", "type"];
 
 /// A page of the artifacts of a repository.
@@ -197,7 +197,7 @@ pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error>
     lists::respond(ask, list.page, with_scans(ask, permit, shown).await?, total)
 }
 
-/// The media type under which the client wants reports: the first it names that there is. Both have one form.
+/// The media type in which the client wants reports: the first supported one that it names. Both have the same format.
 fn report_type(ask: &Ask<'_>) -> Option<&'static str> {
     let named = ask.call.headers().get_all("x-accept-vulnerabilities").iter();
     let named = named.flat_map(|value| value.to_str().unwrap_or_default().split(','));
@@ -208,7 +208,7 @@ fn report_type(ask: &Ask<'_>) -> Option<&'static str> {
     named.find_map(|one| REPORT_TYPES.into_iter().find(|known| is_same_type(known, one)))
 }
 
-/// Artifacts as clients know them, with the overviews that are asked for.
+/// Converts artifacts to their API form, with the requested overviews.
 async fn with_scans(
     ask: &Ask<'_>,
     permit: &ProjectPermit,
@@ -222,7 +222,7 @@ async fn with_scans(
     Ok(ask.visible(|directory| both.map(|(one, scans)| show::artifact(directory, one, scans, report_type)).collect()))
 }
 
-/// A page of the artifacts of all repositories of a project that one may see. As in Harbor for accounts alone.
+/// A page of the artifacts of all visible repositories of a project. As in Harbor, it requires a login.
 pub(in crate::http::api) async fn list_of_project(ask: &Ask<'_>) -> Result<Response, Error> {
     let (list, with) = (ask.list()?, with(ask, false)?);
     let latest = flag(ask, "latest_in_repository", false)?;
@@ -239,7 +239,7 @@ pub(in crate::http::api) async fn list_of_project(ask: &Ask<'_>) -> Result<Respo
     }
     let all = ask.call.registry().survey_project(&permit, &ask.sight(), wanted.survey()).await?;
     let mut told = HashSet::new();
-    // Those of a repository come newest first.
+    // The artifacts of a repository come newest first.
     let all = wanted.of(ask, all).into_iter().filter(|candidate| !latest || told.insert(candidate.repository.id));
     let found = list.page.sorted(all, |a, b| wanted.compare(a, b));
     let shown = ask.call.registry().details(&permit, found.items, with).await?;
@@ -254,7 +254,7 @@ pub(in crate::http::api) async fn get(ask: &Ask<'_>) -> Result<Response, Error> 
     Ask::json(&with_scans(ask, ask.project()?, vec![found]).await?.pop())
 }
 
-/// Which sites hold an artifact whole: for accounts alone, since it names sites and has each of them look.
+/// Lists the sites that hold a whole artifact. It requires a login, since it names sites and queries each of them.
 pub(in crate::http::api) async fn holders(ask: &Ask<'_>) -> Result<Response, Error> {
     ask.logged_in()?;
     let [project, path] = ["project_name", "repository_name"].map(|part| ask.matched.param(part).unwrap_or_default());
@@ -282,7 +282,7 @@ pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Erro
 pub(in crate::http::api) async fn add_label(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let LabelReq { id, .. } = ask.read().await?;
     let label = id.ok_or_else(|| error::bad_request("id must be a label id"))?;
-    // One that is too large for any id is nobody's.
+    // An id that is out of range is not found.
     let label = u32::try_from(label).map_err(|_| error::not_found("label"))?;
     let (name, reference) = (repository(ask)?, reference(ask)?);
     ask.call.registry().add_label(ask.project()?, (&name, &reference), label, &ask.call.id).await?;
@@ -332,7 +332,7 @@ fn parse(text: &str) -> Option<(RepositoryName, Reference)> {
     Some((name.parse().ok()?, reference))
 }
 
-/// A page of what speaks about an artifact.
+/// A page of an artifact's accessories.
 pub(in crate::http::api) async fn accessories(ask: &Ask<'_>) -> Result<Response, Error> {
     let (list, name) = (ask.list()?, repository(ask)?);
     let size = usize::try_from(list.page.size).unwrap_or(usize::MAX);
@@ -353,7 +353,7 @@ pub(in crate::http::api) async fn accessories(ask: &Ask<'_>) -> Result<Response,
     page.respond(&ask.call.head.uri)
 }
 
-/// Says of what an artifact has beyond its manifest.
+/// Returns one of an artifact's additions beyond its manifest.
 pub(in crate::http::api) async fn addition(ask: &Ask<'_>) -> Result<Response, Error> {
     let addition = ask.matched.param("addition").unwrap_or_default();
     if !ADDITIONS.contains(&addition) {

@@ -1,4 +1,4 @@
-//! Images of other registries: fetched ahead, and what would be done at a pull.
+//! Handlers for upstream images: prefetch, and the explanation of a pull.
 
 use protocol::{Reference, RepositoryName};
 use wire::images::{PullExplanation, PullUpstream};
@@ -42,7 +42,8 @@ pub(in crate::http::api) async fn prefetch(ask: &Ask<'_>) -> Result<Response, Er
     Ask::json(&fetched.ok_or(ManifestError::Unknown)?)
 }
 
-/// Adds which upstreams failed last. The cause names hosts, so it is for those who may list registries.
+/// Appends the upstreams whose last request failed. The cause names hosts, so only callers who may list registries see
+/// it.
 fn with_failures(ask: &Ask<'_>, then: &str, failures: &[(String, String)]) -> String {
     const LIST: Permission = Permission::new(Resource::Registry, Verb::List);
     let may_know = ask.call.gate().permit_system(ask.principal(), LIST).is_ok();

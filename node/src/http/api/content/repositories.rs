@@ -29,7 +29,7 @@ impl RepositoryFilter for ByName {
     }
 }
 
-/// What a client wants of repositories. Without an order, the ones made last come first, as in Harbor.
+/// Parses a query for repositories. By default the newest come first, as in Harbor.
 fn asked(list: &ListQuery) -> Result<RepositoryQuery, Error> {
     let blob = match list.filter.get("blob_digest").or_else(|| list.filter.get("BlobDigest")) {
         None => None,
@@ -45,7 +45,7 @@ fn asked(list: &ListQuery) -> Result<RepositoryQuery, Error> {
     let mut wanted: Option<Arc<dyn RepositoryFilter>> = None;
     match name {
         None => {}
-        // Names have small letters only.
+        // Names are lowercase.
         Some(Pattern::Fuzzy(piece)) => contains = piece.to_lowercase(),
         Some(Pattern::Exact(_) | Pattern::Range(..) | Pattern::Any(_) | Pattern::All(_)) => {
             wanted = Some(Arc::new(ByName(list.filter.clone())));
@@ -57,11 +57,11 @@ fn asked(list: &ListQuery) -> Result<RepositoryQuery, Error> {
     Ok(RepositoryQuery { contains, wanted, blob, by, descending, page: list.page.number, size })
 }
 
-/// A page of the repositories of the project in the path that one may see.
+/// A page of the visible repositories of the project in the path.
 pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     let list = ask.list()?;
     let key = ProjectKey::Name(ask.matched.param("project_name").unwrap_or_default().to_owned());
-    // Who may see some repositories of it may know of the project.
+    // A caller who may see some of its repositories may know of the project.
     let permit = ask.permit_project(SEE_PROJECT, &key).or_else(|_| ask.permit_project(LIST_REPOSITORIES, &key))?;
     let project = Arc::clone(permit.project());
     if ask.visible(|directory| directory.repositories(LIST_REPOSITORIES, &project.name)).is_nothing() {
@@ -70,7 +70,7 @@ pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error>
     find(ask, &list, Some(&project.name)).await
 }
 
-/// A page of all repositories that one may see.
+/// A page of all visible repositories.
 pub(in crate::http::api) async fn list_all(ask: &Ask<'_>) -> Result<Response, Error> {
     let list = ask.list()?;
     if !ask.principal().is_anonymous() {
@@ -125,7 +125,7 @@ fn stored_order(key: &str) -> Option<RepositoryKey> {
     }
 }
 
-/// Answers with the page that is asked for: from the store where it can choose and order, else by looking at each repository.
+/// Responds with the requested page: from the store if it can filter and sort, or else by scanning each repository.
 async fn find(ask: &Ask<'_>, list: &ListQuery, project: Option<&ProjectName>) -> Result<Response, Error> {
     let (sight, registry) = (ask.sight(), ask.call.registry());
     let looks_at_each = list.filter.terms().any(|(key, _)| property(key).is_some())
@@ -135,7 +135,7 @@ async fn find(ask: &Ask<'_>, list: &ListQuery, project: Option<&ProjectName>) ->
     }
     let is_wanted = |view: &RepositoryView| list.filter.matches(|key| field(view, key));
     let wanted = registry.survey_repositories(&sight, project, asked(list)?, is_wanted).await?;
-    // The filter has seen the whole descriptions, and must not be applied to the cut ones.
+    // The filter has seen the whole descriptions, and must not be applied to the truncated ones.
     let found = sorted::page(&ListQuery { filter: Filter::default(), ..list.clone() }, wanted.into_iter(), field);
     page(ask, list, CountedPage { items: registry.with_whole_descriptions(found.items).await?, total: found.total })
 }
@@ -151,11 +151,11 @@ pub(in crate::http::api) async fn get(ask: &Ask<'_>) -> Result<Response, Error> 
     Ask::json(&ask.visible(|directory| show::repository(directory, &view)))
 }
 
-/// Changes what is said of a repository.
+/// Changes a repository's description.
 pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: RepositoryReq = ask.read().await?;
     let (permit, name) = (ask.project()?, repository(ask)?);
-    // Harbor escapes what browsers might take for markup, and so do its clients expect it.
+    // Harbor escapes HTML markup, and its clients expect that.
     let description = escape(&asked.description.unwrap_or_default());
     ask.call.registry().describe_repository(permit, &name, description, &ask.call.id).await?;
     Ok(Ask::done())
@@ -176,7 +176,7 @@ fn escape(text: &str) -> String {
     out
 }
 
-/// Deletes a repository with all that is in it.
+/// Deletes a repository with all its content.
 pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
     ask.call.registry().delete_repository(ask.project()?, &repository(ask)?, &ask.call.id).await?;
     Ok(Ask::done())

@@ -1,4 +1,4 @@
-//! One word, looked for in the names of projects and repositories that the asker may see. Both lists are bounded.
+//! Search for one word in the names of the projects and repositories that the caller may see. Both lists are bounded.
 
 use super::show;
 use crate::http::Response;
@@ -11,13 +11,13 @@ use crate::policy::VisibleDirectory;
 use crate::registry::RepositoryQuery;
 use storage::meta::{RepositoryKey, RepositoryView};
 
-/// Most projects, and most repositories, of one answer.
+/// Most projects, and most repositories, in one response.
 const MAX_FOUND: usize = 100;
 
 /// Longest word, in bytes: as long as a repository's name.
 const MAX_WORD: usize = 255;
 
-/// Finds projects and repositories. The anonymous find what is public.
+/// Finds projects and repositories. Anonymous callers find the public ones.
 pub(in crate::http::api) async fn search(ask: &Ask<'_>) -> Result<Response, Error> {
     if !ask.principal().is_anonymous() {
         ask.logged_in()?;

@@ -1,4 +1,4 @@
-//! Repositories, artifacts and tags as clients know them.
+//! Conversion of repositories, artifacts and tags to their API form.
 
 use protocol::Timestamp;
 use protocol::view::ImmutableTags;
@@ -62,7 +62,7 @@ pub(super) fn accessory(repository: &str, subject: &ArtifactView, view: &Artifac
     }
 }
 
-/// `report_type` is the media type under which the scan's overview stands.
+/// `report_type` is the media type that keys the scan overview.
 pub(super) fn artifact(
     directory: VisibleDirectory<'_>,
     artifact: registry::Artifact,

@@ -1,4 +1,4 @@
-//! Tags of an artifact: made, moved, listed and deleted.
+//! Handlers that create, move, list and delete the tags of an artifact.
 
 use std::cmp::Ordering;
 
@@ -15,7 +15,7 @@ use crate::http::api::q::{Field, ListQuery, SortKey};
 use crate::http::error::Error;
 use storage::meta::TagView;
 
-/// Makes a tag. Harbor says no `Location`.
+/// Creates a tag. Harbor sends no `Location`.
 pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: TagReq = ask.read().await?;
     let (name, reference) = (repository(ask)?, reference(ask)?);
@@ -60,7 +60,7 @@ fn field<'a>(tag: &'a TagView, key: &str) -> Option<Field<'a>> {
     }
 }
 
-/// By what is asked for; without that the one pushed last first.
+/// Compares by the requested keys; by default the most recently pushed comes first.
 fn compare(sort: &[SortKey], a: &TagView, b: &TagView) -> Ordering {
     let by = |key: &str| match key {
         "name" | "Name" => a.name.cmp(&b.name),

@@ -44,7 +44,7 @@ fn invalid(key: &str) -> Error {
     bad_request(format!("q: {} can't have this value", key.escape_default()))
 }
 
-/// Takes in a term about images.
+/// Applies a term about images.
 fn choose<'a>(choice: &mut ImageChoice<'a>, key: &str, pattern: &'a Pattern) -> Result<(), Error> {
     let taken = match key {
         "project_id" => word(pattern).and_then(|id| id.parse().ok()).map(|id| choice.project = Some(id)),

@@ -1,4 +1,4 @@
-//! Hints of changes as server-sent events. State: the places of open streams. Each stream has one task, which keeps no
+//! Hints of changes as server-sent events. State: the slots of open streams. Each stream has one task, which keeps no
 //! password.
 
 use std::convert::Infallible;
@@ -31,15 +31,15 @@ const MEDIA_TYPE: &str = "text/event-stream";
 /// Changes within this time become one event.
 pub(in crate::http::api) const TICK: Duration = Duration::from_millis(250);
 
-/// Heartbeats keep this pace whatever changes, so that their timing tells nothing.
+/// The heartbeat interval. It is independent of changes, so that the timing reveals nothing.
 pub(in crate::http::api) const HEARTBEAT: Duration = Duration::from_secs(8);
 
-/// How soon a browser connects again, in milliseconds.
+/// The reconnection delay for browsers, in milliseconds.
 pub(in crate::http::api) const RETRY: u32 = 1000;
 
 const STREAMS: WorkLimits = WorkLimits { places: 128, places_each: 16, waiting: 0, waiting_each: 0 };
 
-/// Visitors have places of their own, so they can't use up those of accounts.
+/// The slots for streams. Anonymous clients have their own, so they can't use up those of accounts.
 #[derive(Debug)]
 pub(in crate::http) struct StreamPlaces {
     pub(in crate::http) visitors: WorkSlots,
@@ -52,12 +52,12 @@ impl StreamPlaces {
     }
 }
 
-/// Sites exchange whole answers, and this one has no end.
+/// The error for a forwarded stream: sites exchange complete responses, and a stream has no end.
 pub(in crate::http) fn not_forwarded() -> Error {
     error::bad_request("events can't be streamed through another site: connect to that site, or poll /mesh/changes")
 }
 
-/// The place for one more stream, if the request can have one.
+/// Takes the slot for one more stream, if the request may have one.
 pub(in crate::http::api) async fn take_place(call: &Call, sight: Sight) -> Result<WorkSlot, Error> {
     if call.through().is_some() {
         return Err(not_forwarded());
@@ -94,7 +94,7 @@ pub(super) async fn stream(ask: &Ask<'_>) -> Result<Response, Error> {
     Ok(response(receiver))
 }
 
-/// The answer that carries what is sent into this channel.
+/// Builds the response that streams this channel.
 pub(in crate::http::api) fn response(receiver: mpsc::Receiver<Bytes>) -> Response {
     let mut response = Response::new(Body::routed(axum::body::Body::new(EventBody(receiver))));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));

@@ -1,6 +1,6 @@
-//! The progress of a replication policy as Harbor's executions and tasks. Each start by hand is an execution, and a
-//! policy that starts by itself has one more, which never ends. All show the present state, with one task for each
-//! site. The sites are asked for each answer.
+//! The progress of a replication policy as Harbor's executions and tasks. Each manual start is an execution, and an
+//! automatic policy has one more, which never ends. All show the present state, with one task for each site. The sites
+//! are queried for each request.
 
 use ground::workers::aside::wait_aside;
 use protocol::Timestamp;

@@ -40,12 +40,12 @@ fn role(asked: Option<i64>) -> Result<u32, Error> {
     role.ok_or_else(|| error::bad_request("role_id must be the id of a role"))
 }
 
-/// Whom the request means, in the order Harbor looks.
+/// Selects the user or group of a request, in Harbor's order of precedence.
 fn who(asked: &ProjectMember) -> Result<MemberSelector, Error> {
     let (user, group) = (asked.member_user.clone().unwrap_or_default(), asked.member_group.clone().unwrap_or_default());
     let number = |id: Option<i64>| id.filter(|id| *id > 0);
     let text = |text: Option<String>| text.filter(|text| !text.is_empty());
-    // One that is too large for any id is nobody's.
+    // An id that is out of range matches nothing.
     let narrow = |id| u32::try_from(id).unwrap_or(u32::MAX);
     let who = number(user.user_id)
         .map(|id| MemberSelector::User(narrow(id)))
@@ -74,7 +74,7 @@ pub(in crate::http::api) fn get(ask: &Ask<'_>) -> Result<Response, Error> {
 
 pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: ProjectMember = ask.read().await?;
-    // Who is there already is told so first, whatever the role, as Harbor does: 0 is none.
+    // As in Harbor, an existing member is reported first, whatever the role. 0 means no role.
     let (who, role) = (who(&asked)?, role(asked.role_id).unwrap_or_default());
     let (registry, auth) = (ask.call.registry(), ask.call.authenticator());
     let is_of_provider =

@@ -1,4 +1,4 @@
-//! What is set about a project, one name at a time.
+//! Handlers for a project's metadata, one key at a time.
 
 use std::collections::BTreeMap;
 

@@ -25,10 +25,10 @@ use crate::registry::governed::QuotaKind;
 use crate::registry::security::KeptAllowlist;
 use crate::registry::{NewProject, ProjectDetails, metadata};
 
-/// Most vulnerabilities of a list of those that are not counted, as far as they fit into a record.
+/// Most vulnerabilities in an allowlist, provided that they fit into a record.
 const MAX_ALLOWED: usize = 200;
 
-/// Also the anonymous see a list; a token of registry clients is refused, so that nobody takes a short list for all.
+/// Rejects a registry token, so that nobody mistakes a partial list for a full one. Anonymous callers may list.
 fn no_token(ask: &Ask<'_>) -> Result<(), Error> {
     if ask.principal().scope_allows_administration() {
         return Ok(());
@@ -36,7 +36,7 @@ fn no_token(ask: &Ask<'_>) -> Result<(), Error> {
     Err(refused(ask.call, AccessDenial::Challenge))
 }
 
-/// A property of a project by the names clients have for it.
+/// Returns a property of a project by any of the names that clients use.
 fn field<'a>(directory: VisibleDirectory<'_>, project: &'a ProjectEntry, name: &str) -> Option<Field<'a>> {
     let settings = &project.settings;
     match name {
@@ -78,7 +78,7 @@ pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error>
         Some(text) => Some(flag(text).ok_or_else(|| error::unprocessable("public must be true or false"))?),
     };
     let wants = |directory: VisibleDirectory<'_>, project: &ProjectEntry| {
-        // Names have only small letters.
+        // Names are lowercase.
         project.name.as_str().contains(&part)
             && owner.is_none_or(|owner| project.settings.owner == owner)
             && public.is_none_or(|public| project.settings.public == public)
@@ -93,7 +93,8 @@ pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error>
     Paged { items: shown, total: page.total, page: page.page }.respond(&ask.call.head.uri)
 }
 
-/// Who may make projects learns from it which names are taken; others learn only of what they may see.
+/// Checks whether a project name is taken. Callers who may create projects learn that for any name; others only for
+/// visible projects.
 pub(in crate::http::api) fn head(ask: &Ask<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let name = query.one("project_name")?.ok_or_else(|| error::unprocessable("project_name in query is required"))?;
@@ -118,7 +119,7 @@ pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, 
         return Err(error::bad_request("tag_home can only be set after the project is created"));
     }
     stand_for(ask, &asked, None, &mut change)?;
-    // How much a project may hold is for administrators to say; what others say is not obeyed (CVE-2019-16097).
+    // Only administrators set a project's quota; other callers' values are not applied (CVE-2019-16097).
     let quota = match asked.storage_limit {
         None | Some(0) => None,
         Some(bytes) => {
@@ -141,7 +142,7 @@ pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, 
     Ok(Ask::ignoring(Ask::warning(created, ask.call.registry().switch_warning(&made.name)), &ignored))
 }
 
-/// The registries a client names for a project, by id, in their order; `None`: it says nothing about that.
+/// The ids of the registries that a client names for a project, in order; `None`: unspecified.
 fn registries(known: &[(String, u32)], asked: &ProjectReq, now: &[u32]) -> Result<Option<Vec<u32>>, Error> {
     let absent = |what: &str| error::bad_request(format!("there is no registry {what} to use as an upstream"));
     let by_id =
@@ -160,8 +161,9 @@ fn registries(known: &[(String, u32)], asked: &ProjectReq, now: &[u32]) -> Resul
     }
 }
 
-/// Lets a project stand for the registries a client names. All who may pull there use what this node logs in with, so that
-/// is for those who may change registries; others are not told which there are.
+/// Makes a project a proxy for the registries that a client names. Everybody who may pull there uses this node's
+/// upstream credentials, so it requires the right to change registries. Other callers do not learn which registries
+/// exist.
 fn stand_for(
     ask: &Ask<'_>,
     asked: &ProjectReq,
@@ -182,7 +184,7 @@ fn stand_for(
     Ok(())
 }
 
-/// What a client wants to be set. Everything it says is checked, nothing is passed over.
+/// Converts a request to a change. Every field is validated, and none is ignored.
 fn wanted(asked: &ProjectReq) -> Result<ProjectChange, Error> {
     let mut change = ProjectChange { public: asked.public, ..ProjectChange::default() };
     for (name, value) in asked.metadata.iter().flat_map(said) {
@@ -199,7 +201,7 @@ fn wanted(asked: &ProjectReq) -> Result<ProjectChange, Error> {
     Ok(change)
 }
 
-/// What the fields of a request say, by name.
+/// The metadata fields of a request, by name.
 fn said(metadata: &ProjectMetadata) -> impl Iterator<Item = (&'static str, &str)> {
     let ProjectMetadata {
         public,
@@ -335,7 +337,7 @@ fn shown_metadata(project: &ProjectEntry, about: &ProjectDetails) -> ProjectMeta
     }
 }
 
-/// A project as clients know it.
+/// Converts a project to its API form.
 pub(in crate::http::api) fn show(project: &ProjectEntry, about: &ProjectDetails) -> Project {
     let settings = &project.settings;
     Project {
@@ -385,7 +387,7 @@ pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, 
     Ok(Ask::ignoring(changed(ask)?, &ignored))
 }
 
-/// The answer to a change of a project's settings.
+/// The response to a change of a project's settings.
 pub(super) fn changed(ask: &Ask<'_>) -> Result<Response, Error> {
     Ok(Ask::warning(Ask::done(), ask.call.registry().switch_warning(ask.project()?.name())))
 }
@@ -395,7 +397,7 @@ pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Erro
     Ok(Ask::done())
 }
 
-/// The project of a path that also names such as are not there.
+/// The project name in the path, for routes whose project need not exist.
 fn named(ask: &Ask<'_>) -> Result<ProjectName, Error> {
     let name = ask.matched.param("project_name").unwrap_or_default();
     name.parse().map_err(|_| error::not_found("project"))

@@ -1,4 +1,4 @@
-//! Why someone may or may not do something.
+//! Explanations of access decisions.
 
 use protocol::{ProjectName, Reference, RepositoryName};
 
@@ -51,7 +51,7 @@ fn reference_of(image: &str) -> Option<Reference> {
     image.split_once('@').or_else(|| image.rsplit_once(':'))?.1.parse().ok()
 }
 
-/// What an image names: a repository, or a project alone.
+/// The target of an image name: a repository, or only a project.
 enum Place {
     Project(ProjectName),
     Repository(RepositoryName),
@@ -60,12 +60,12 @@ enum Place {
 impl Place {
     fn read(image: &str) -> Result<Self, Error> {
         let bare = image.split_once('@').map_or(image, |(name, _)| name);
-        // A colon before a slash would be a port: registries are named by nobody here.
+        // A colon before a slash would be a port, but names here have no registry host.
         let bare = match bare.rsplit_once(':') {
             Some((name, tag)) if !tag.contains('/') => name,
             Some(_) | None => bare,
         };
-        // What has a tag is an image, also where images have names of one part.
+        // A name with a tag is an image, even if it has only one part.
         let project = || bare.parse().ok().filter(|_| bare == image && !bare.contains('/')).map(Self::Project);
         let repository = || bare.parse().ok().map(Self::Repository);
         let place = project().or_else(repository);

@@ -1,4 +1,4 @@
-//! Which signatures count for a gate, and what a refusal says of the others.
+//! The signatures that count for a gate, and the refusal messages for the others.
 
 use serde_json::{Value, json};
 use signatures::testing::{SIMPLE_MEDIA_TYPE, TestKey};

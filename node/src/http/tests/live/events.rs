@@ -1,4 +1,4 @@
-//! Hints of changes: who gets which, how a listener catches up, and how streams are bounded and end.
+//! Hints of changes: their visibility, catching up, and the limits and end of streams.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -51,7 +51,8 @@ impl Listener {
         words.into_iter().collect()
     }
 
-    /// Waits for all these words, and fails if another came. Records and jobs are looked at apart, so their order varies.
+    /// Waits for all these words, and fails if another arrives. Records and jobs are polled separately, so their order
+    /// varies.
     async fn hears_only(&mut self, sorted: &[&str], who: &str) {
         assert_eq!(self.until(sorted).await, sorted, "{who}");
     }
@@ -136,7 +137,7 @@ async fn strangers_hear_nothing_while_a_private_project_changes() {
         assert_eq!(words_of(&hints), [""; 0], "{headers}");
         assert_eq!((hints.id.len(), hints.id.split('-').nth(1)), (id.len(), id.split('-').nth(1)));
     }
-    // All hints above were noted before this one, so this is all that each stream has told.
+    // All hints above were recorded before this one, so this is all that each stream has sent.
     edge.push_image("open/app", Some("1"), "app").await;
     for (listener, _, headers) in &mut outsiders {
         listener.hears_only(&["images", "open"], headers).await;

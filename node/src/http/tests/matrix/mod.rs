@@ -1,6 +1,6 @@
-//! The matrix: every route, by everyone, in every way to say who one is, on what is theirs, another's, everyone's and
-//! nobody's. What is answered stands in `matrix.txt`; a route that is not in it fails, and so does an answer that the tables
-//! of roles do not allow (`model.rs`). `PORTOLAN_REWRITE_DOCS=1` writes the file anew.
+//! The permission matrix: every route, for every actor and authentication scheme, on own, foreign, public and absent
+//! objects. The responses are in `matrix.txt`; a route that is not in it fails, and so does a response that the role
+//! tables do not allow (`model.rs`). `PORTOLAN_REWRITE_DOCS=1` rewrites the file.
 
 mod model;
 mod world;
@@ -19,12 +19,12 @@ const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/http/tests/matrix/m
 /// One row: a request, sent by everyone.
 struct Row {
     method: &'static str,
-    /// As the row is called.
+    /// The row's title.
     title: String,
     object: Object,
     need: Option<Need>,
     in_repository: bool,
-    /// Makes the path, when numbers have changed meanwhile.
+    /// Builds the path, since ids may have changed meanwhile.
     target: Box<dyn Fn(&World) -> String>,
 }
 
@@ -72,7 +72,7 @@ fn chooses_scope(route: &Route) -> bool {
     kind_of(route).is_some_and(|spec| matches!(spec.access, KindAccess::SystemOrProject(_)))
 }
 
-/// On which objects a route is asked.
+/// The objects that a route is tested on.
 fn objects(route: &Route) -> Vec<Object> {
     let has = |name: &str| route.path.contains(name);
     let mut objects = vec![];
@@ -187,7 +187,7 @@ fn value_of(route: &Route, variable: &str, object: Object, world: &World) -> Str
     }
 }
 
-/// A body that nobody who may would be given anything for: what it asks is refused only after it was found that they may.
+/// An invalid body that changes nothing, and is rejected only after authorization has passed.
 const NO_BODY: &[u8] = br#"{"no such field":1}"#;
 
 #[tokio::test]
@@ -208,17 +208,17 @@ async fn who_may_do_what_in_every_way_on_everything() {
         for at in 0..world.actors.len() {
             let actor = world.actors[at].clone();
             let (target, headers) = ((row.target)(&world), actor.headers(changes));
-            // Else who fails again and again would be told to wait, whatever is asked.
+            // Otherwise repeated failures would be rate limited, whatever the request.
             world.edge.app.parts.authenticator.forget_failures();
             let body: &[u8] = if changes && row.method != "DELETE" && !reads_only_query { NO_BODY } else { b"" };
             let answer = world.edge.send(row.method, &target, &headers, body).await;
             let status = answer.status;
             if let (202, Some(session)) = (status, answer.header("location")) {
-                // Sessions are few, and this one is nobody's any more.
+                // Upload sessions are limited, and this one is no longer used.
                 world.edge.send("DELETE", session, &actor.headers(true), b"").await;
             }
             let says = row.need.and_then(|need| expected(&actor, need, row.object, row.in_repository));
-            // What needs no right tells them what it tells the anonymous, or that what they show is no good.
+            // A route that needs no right treats them as anonymous, or rejects their credentials.
             let as_anonymous = statuses.first() == Some(&status.to_string());
             let is_refused = match actor.scheme {
                 Scheme::Ended => as_anonymous,

@@ -1,20 +1,20 @@
-//! What the matrix must say by the tables of roles alone: worked out without the gate.
+//! The expected matrix, derived from the role tables alone, without the authorizer.
 
 use super::world::{Actor, ROLES, Scheme};
 use crate::http::api::route::Need;
 use crate::policy::roles::{PROJECT_VOCABULARY, PUBLIC_PROJECT, SYSTEM_VOCABULARY, role_permissions};
 use crate::policy::{Permission, Resource, Verb};
 
-/// Which project a request is about.
+/// The project that a request is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Object {
-    /// Not one that is named by the path.
+    /// The path names none.
     None,
-    /// A private one where the people have their roles.
+    /// A private one where the users have their roles.
     Own,
     /// A private one that is another's.
     Foreign,
-    /// A public one where the people have their roles.
+    /// A public one where the users have their roles.
     Open,
     /// One that is not there.
     Absent,
@@ -44,7 +44,7 @@ impl Object {
     }
 }
 
-/// What an answer says of rights.
+/// The authorization outcome of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Says {
     LogIn,
@@ -54,8 +54,8 @@ pub(super) enum Says {
 }
 
 impl Says {
-    /// Whether a status says that. Who may is told what became of it, which may be that a part is absent; never that
-    /// they may not.
+    /// Whether a status matches this outcome. An authorized caller may get any result, including a 404 for a missing
+    /// part, but never a denial.
     pub(super) const fn is(self, status: u16) -> bool {
         match self {
             Self::LogIn => status == 401,
@@ -66,7 +66,7 @@ impl Says {
     }
 }
 
-/// What is answered where this node can't do yet what was asked, to those who may.
+/// The status that authorized callers get for an operation that is not implemented.
 pub(super) const NOT_MADE: u16 = 501;
 
 const SEE: Permission = Permission::new(Resource::Project, Verb::Read);
@@ -77,12 +77,12 @@ const LOOKER: [(Resource, Verb); 4] = [
     (Resource::Label, Verb::Read),
 ];
 
-/// What the table of needs means for someone; `None` where the handler asks by itself.
+/// The outcome that a route's requirement implies for an actor; `None` where the handler authorizes itself.
 pub(super) fn expected(actor: &Actor, need: Need, object: Object, in_repository: bool) -> Option<Says> {
     if actor.scheme == Scheme::Bad {
         return (need != Need::Nothing).then_some(Says::LogIn);
     }
-    // Held against what the anonymous are told.
+    // These are compared with the anonymous responses.
     if need == Need::Handler || actor.scheme == Scheme::Ended {
         return None;
     }
@@ -115,7 +115,7 @@ fn in_project(actor: &Actor, permission: Permission, object: Object, in_reposito
     }
     let is_there = object != Object::Absent;
     let may = is_there && holds(actor, permission, object, in_repository);
-    // Who may pull from a project may know that it is there.
+    // A caller who may pull from a project may know that it exists.
     let pulls = actor.who == "robot that pulls" && matches!(object, Object::Own | Object::Swapped);
     let sees = is_there && (pulls || holds(actor, SEE, object, false));
     match (may, sees) {

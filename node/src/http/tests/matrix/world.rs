@@ -1,5 +1,5 @@
-//! The world of the matrix: projects, people, robots, and what each of them shows to say who they are. Whatever a request
-//! took away is put back before the next.
+//! The fixture of the matrix: projects, users, robots, and their credentials. Anything that a request deletes is
+//! restored before the next.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,13 +26,13 @@ use storage::meta::Act;
 pub(super) const PASSWORD: &str = "Passw0rd of all";
 const SECRET: &str = "the secret of every robot here 0A";
 
-/// Someone with the role of an administrator of the projects, who is shut out after having logged in.
+/// A project administrator who is disabled after logging in.
 const SHUT_OUT: &str = "shut-out";
 
 /// The one repository of each project.
 pub(super) const REPOSITORY: &str = "app";
 
-/// People with a role in the projects `own` and `open`.
+/// Users with a role in the projects `own` and `open`.
 pub(super) const ROLES: [(&str, u32); 5] = [
     ("project-admin", PROJECT_ADMIN),
     ("maintainer", MAINTAINER),
@@ -41,16 +41,16 @@ pub(super) const ROLES: [(&str, u32); 5] = [
     ("limited-guest", LIMITED_GUEST),
 ];
 
-/// By what someone is known.
+/// An actor's authentication scheme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scheme {
     Nothing,
     Basic,
     Session,
     Token,
-    /// By something that is no good, or no good any more.
+    /// Invalid or no longer valid credentials.
     Bad,
-    /// By a session that has ended: browsers go on sending those, and whoever does is anonymous.
+    /// An ended session. Browsers keep sending those, and they count as anonymous.
     Ended,
 }
 
@@ -64,7 +64,7 @@ pub(super) struct Actor {
     second_token: String,
     /// The name and password, as a header.
     basic: String,
-    /// When they logged in, by the monotonic clock.
+    /// The time of the log-in, on the monotonic clock.
     since: std::time::Duration,
 }
 
@@ -78,7 +78,7 @@ impl Actor {
         format!("{}{scheme}", self.who)
     }
 
-    /// What it sends with a request.
+    /// The headers that it sends with a request.
     pub(super) fn headers(&self, changes: bool) -> String {
         if changes && !self.second_token.is_empty() {
             return format!("{}X-Harbor-CSRF-Token: {}\r\n", self.headers, self.second_token);
@@ -96,7 +96,7 @@ fn act() -> Act {
     Act { actor: "matrix".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
 }
 
-/// What may be named by a path.
+/// The resources that a path can name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Things {
     pub(super) ids: BTreeMap<String, u32>,
@@ -122,7 +122,7 @@ fn name(text: &str) -> ProjectName {
     text.parse().unwrap()
 }
 
-/// "There already" is as good as made.
+/// Treats "already exists" as success.
 fn there<T: Default>(made: Result<T, DirectoryError>) -> Result<T, DirectoryError> {
     match made {
         Err(DirectoryError::Exists(_)) => Ok(T::default()),
@@ -161,7 +161,7 @@ impl World {
         directory(&self.edge).read_in_test(|book| book.user(name).unwrap().is.id)
     }
 
-    /// Makes what is not there (any more), and notes under which numbers things are.
+    /// Creates any missing resources, and records their ids.
     pub(super) async fn restore(&mut self) {
         let verifier = verifier();
         self.make("a victim", |draft| {
@@ -180,7 +180,7 @@ impl World {
                 quota: None,
                 nonce: [project.as_bytes()[0]; 16],
             };
-            // Deleted with all that was in it, it comes back with all of it: robots and members have their old numbers.
+            // A project deleted with its content is restored with all of it: robots and members keep their ids.
             let back = directory(&self.edge).change(&act(), |draft| draft.undelete_project(&name(project))).await;
             assert!(matches!(back, Ok(()) | Err(DirectoryError::Exists(_) | DirectoryError::Absent(_))), "{back:?}");
             self.make(project, |draft| there(draft.create_project(&new))).await;
@@ -352,7 +352,7 @@ impl World {
         actors
     }
 
-    /// Those who show what was good once, or never was.
+    /// Returns the actors with credentials that are no longer valid, or never were.
     async fn log_in_in_vain(&self) -> Vec<Actor> {
         let headers = basic_of(SHUT_OUT, PASSWORD);
         let mut bad = Vec::new();

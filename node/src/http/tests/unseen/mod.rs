@@ -1,7 +1,7 @@
-//! Private things show nowhere: every route is asked about them by those who may not see them, with every filter and order,
-//! while they are there and again when they are gone. Both answers are the same, to the byte.
+//! Private data leaks nowhere: callers who may not see it query every route about it, with every filter and order,
+//! while it exists and again after it is deleted. Both responses are identical, to the byte.
 //!
-//! That a route was asked about something is shown by the administrator, whose two answers differ.
+//! The administrator's two responses differ, which proves that the route was queried about something.
 
 mod world;
 
@@ -45,7 +45,7 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "ListInstances",
     "GetInstance",
     "getIcon",
-    // Each person has a list of their own: see the tests in `search`.
+    // Each user has a list of their own: see the tests in `search`.
     "listSavedSearches",
     "getInternalconfig",
     "listConflicts",
@@ -70,7 +70,7 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "getLatestScheduledScanAllMetrics",
     "getSystemCVEAllowlist",
     "getVerdictKey",
-    // These tell of changes, not of what is there: see the tests in `live`.
+    // These report changes, not state: see the tests in `live`.
     "streamEvents",
     "listChanges",
     // An execution outlives its rule, so it can't be taken away: see `executions_of_rules_show_nowhere`.
@@ -82,10 +82,10 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "streamRegistryEvents",
 ];
 
-/// Where everybody with an account finds accounts and groups by their names, to make them members.
+/// The routes on which any account finds accounts and groups by name, to make them members.
 const FINDS_ACCOUNTS: [&str; 2] = ["searchUsers", "searchUserGroups"];
 
-/// What lists can be asked for: a key of `q` and what of the private things has it.
+/// The filters to try on lists: a key of `q`, and a private value for it.
 fn filters(world: &World) -> Vec<(&'static str, String)> {
     let id = |name| world.id(name).to_string();
     vec![
@@ -108,11 +108,11 @@ fn filters(world: &World) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// What lists can be ordered by.
+/// The sort orders to try on lists.
 const ORDERS: [&str; 8] =
     ["name", "-name", "-creation_time", "update_time", "project_id", "id", "-push_time", "repository_name"];
 
-/// What a parameter of the query has that is private.
+/// The private values for a query parameter.
 fn planted(world: &World, param: &Param) -> Vec<String> {
     let project = world.id("project");
     let text = |texts: &[&str]| texts.iter().map(ToString::to_string).collect();
@@ -205,7 +205,8 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
     paths
 }
 
-/// Bodies that name private things: those that get further than their form, and what the table says of the others.
+/// Bodies that name private things: hand-written ones that pass validation, and for other routes ones derived from the
+/// table.
 fn body(route: &Route, world: &World) -> Value {
     let project = world.id("project");
     if let Some(spec) = kind_of(route) {
@@ -263,7 +264,7 @@ fn askings_of(route: &'static Route, world: &World) -> Vec<Asking> {
     askings
 }
 
-/// What registry clients ask, by the name of the project and by that of the registry it stands for.
+/// The requests of registry clients, by the name of the project and by that of its upstream.
 fn askings_of_clients(world: &World) -> Vec<Asking> {
     let plain = |method: &'static str, target: String| Asking { method, target, body: String::new() };
     let mut askings = vec![
@@ -310,7 +311,7 @@ fn timeless(asking: &Asking, mut told: Told) -> Told {
     told
 }
 
-/// What someone is told, of each request; nothing of those that are not put to them.
+/// The response to each request; `None` for requests that do not apply to this caller.
 async fn ask_all(world: &World, outsider: &Outsider, askings: &[Asking]) -> Vec<Option<Told>> {
     let mut told = Vec::with_capacity(askings.len());
     for asking in askings {
@@ -323,7 +324,7 @@ async fn ask_all(world: &World, outsider: &Outsider, askings: &[Asking]) -> Vec<
     told
 }
 
-/// What every site knows an administrator changes over any site.
+/// Whether a request applies to a caller. An administrator may change data that every site knows through any site.
 fn is_for(outsider: &Outsider, asking: &Asking) -> bool {
     let path = asking.target.split('?').next().unwrap_or_default();
     let route = find(&asking.method.parse().unwrap(), path).map(|matched| matched.route);
@@ -331,7 +332,7 @@ fn is_for(outsider: &Outsider, asking: &Asking) -> bool {
         || route.is_ok_and(|route| route.reach() != Reach::Everything || asking.method == "GET")
 }
 
-/// Which answers are not those of a world without the private things.
+/// The responses that differ from those without the private data.
 fn differing(outsider: &Outsider, askings: &[Asking], there: &[Option<Told>], gone: &[Option<Told>]) -> Vec<String> {
     let all = askings.iter().zip(there.iter().zip(gone));
     let differ = all.filter(|(asking, (there, gone))| {

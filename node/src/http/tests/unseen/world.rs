@@ -1,4 +1,4 @@
-//! A world with private things, who may not see them, and how each of these asks.
+//! A fixture with private data, the callers who may not see it, and their ways of sending requests.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::http::{Origin, Surface, respond};
 use crate::mesh::forward::{Administration, Caller, ForwardedIdentity, ForwardedRequest};
 use crate::registry::governed::{KindAccess, KindSpec};
 
-/// What is said of private things, and asked by nobody.
+/// Texts in the private data that no request contains.
 pub(super) const SAID: [&str; 6] = [
     "plans of the old owner",
     "label-of-the-vault",
@@ -29,15 +29,15 @@ pub(super) const SAID: [&str; 6] = [
     "item-of-the-vault",
 ];
 
-/// Where what an outsider is told differs between two askings of the same.
+/// The headers that vary between two identical requests.
 const VARYING: [&str; 4] = ["date", "x-request-id", "location", "docker-upload-uuid"];
 
-/// How someone asks.
+/// The way a caller sends requests.
 #[derive(Clone, Debug)]
 pub(super) enum By {
     /// With these headers.
     Headers(String),
-    /// Over a site that is for no project, with what the administrator shows.
+    /// Through a site that holds no project, with the administrator's credentials.
     Site,
 }
 
@@ -55,11 +55,11 @@ pub(super) struct Asking {
     pub(super) body: String,
 }
 
-/// What someone was told: status, headers, body.
+/// A response: status, headers, body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Told(pub(super) u16, Vec<(String, String)>, pub(super) String);
 
-/// The private things by what names them in requests.
+/// The private resources, by the names that requests use.
 pub(super) struct World {
     pub(super) edge: Edge,
     pub(super) outsiders: Vec<Outsider>,
@@ -118,7 +118,7 @@ impl World {
         let granted = number(&edge.order("POST", grants, grant("insider", "plan")).await);
         let (robot, _) = robot(&edge, "vault", SAID[2]).await;
         let worker = robot_of_another(&edge).await;
-        // A port of our own, where nobody is to ask.
+        // A port of our own, which nothing should connect to.
         let unasked = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let upstream = unasked.local_addr().unwrap().to_string();
         let registry = json!({ "name": "hidden-hub", "type": "docker-registry", "url": format!("https://{upstream}"),
@@ -170,7 +170,7 @@ impl World {
         self.ids.iter().find(|(known, _)| *known == name).unwrap_or_else(|| panic!("no id is planted for {name}")).1
     }
 
-    /// Takes away what a member of a part may not see.
+    /// Deletes the data that a member of a part may not see.
     pub(super) async fn empty_the_vault(&self) {
         let paths = [
             "/projects/vault/repositories/plan".to_owned(),
@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    /// Takes away the rest.
+    /// Deletes the rest.
     pub(super) async fn remove_the_vault(&self) {
         let ended = json!({ "outcome": { "failed": SAID[0] } });
         assert_eq!(self.edge.order("POST", "/mesh/jobs/import-1/report", ended).await.status, 200);
@@ -281,7 +281,7 @@ fn told(status: u16, headers: impl Iterator<Item = (String, String)>, body: &Byt
     Told(status, headers, text)
 }
 
-/// Makes a robot of a project; its number and what it shows.
+/// Creates a robot of a project. Returns its id and `Authorization` header.
 async fn robot(edge: &Edge, project: &str, name: &str) -> (u64, String) {
     let access = [("repository", "pull"), ("repository", "push"), ("repository", "list"), ("project", "read")];
     let access = access.map(|(resource, action)| json!({ "resource": resource, "action": action }));
