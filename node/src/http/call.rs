@@ -180,7 +180,7 @@ impl Call {
         outcome
     }
 
-    /// The request's credentials. Two `Authorization` headers are ambiguous, and neither is used.
+    /// The request's credentials. Two `Authorization` headers are ambiguous, and are rejected as malformed.
     pub(super) fn credentials(&self) -> Result<ClientCredentials, credentials::Malformed> {
         // Passwords must not be sent to that listener, so credentials are ignored.
         if let Surface::Mirror(_) = self.origin.surface {

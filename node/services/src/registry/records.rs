@@ -130,10 +130,10 @@ fn open_conflict(trust: &MeshTrust, book: &DirectorySnapshot, conflict: &Conflic
 }
 
 impl Registry {
-    /// Returns at most `limit` versions of a tag, newest first; none if it has no records.
+    /// Returns at most `limit` versions of a tag, newest first.
     ///
     /// # Errors
-    /// [`RecordsError::Unknown`].
+    /// [`RecordsError::Unknown`] if the tag has no records.
     pub async fn tag_history(
         &self,
         _permit: &AdminPermit,
