@@ -1,8 +1,8 @@
-//! Sites of one LAN find each other: each says now and then, to a multicast group that no router hands on, where it is.
+//! LAN discovery: each site periodically announces its address to a multicast group that routers do not forward.
 //!
-//! What is heard is an address to try, for a site that is let in anyway: who answers there has to prove its key. It is
-//! signed all the same, so that nobody else on the LAN can have sites dial what he likes. [`Beacon`] owns nothing but
-//! what it was told; its socket lives as long as the address it speaks from.
+//! An announcement is only an address to try for a site that would be admitted anyway: the node at that address must
+//! prove its key. Announcements are still signed, so that other hosts on the LAN cannot make sites dial arbitrary
+//! addresses. [`Beacon`] holds only its configuration; its socket lives as long as its source address.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -23,31 +23,31 @@ use crate::endpoint::{PeerAddress, socket};
 use crate::guard::{Guard, Guards};
 use crate::pace::{Bucket, RateLimit};
 
-/// Where sites speak and listen: a group of the LAN's own (RFC 2365), and a port beside that of the endpoint.
+/// The multicast address for beacons: a locally scoped group (RFC 2365), and the port next to the endpoint's.
 pub const GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(239, 255, 74, 20), 7421);
 
-/// How often a site says where it is.
+/// The interval between announcements.
 pub const EVERY: Duration = Duration::from_secs(30);
 
-/// Most bytes of a beacon.
+/// The maximum size of a beacon in bytes.
 pub const MAX_BEACON: usize = 192;
 
-/// How many are read; what is above waits in the socket, and is dropped there.
+/// The rate limit for reading beacons. The excess waits in the socket, which drops it when full.
 pub const PACE: RateLimit = RateLimit { per_second: 20, burst: 100 };
 
 const FORMAT: u8 = 1;
 
 const CONTEXT: &str = "portolan beacon 1";
 
-/// What is said.
+/// The content of a beacon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Place {
     mesh: MeshId,
-    /// Where its endpoint listens by UDP.
+    /// The UDP address of the site's endpoint.
     at: SocketAddr,
 }
 
-/// As it travels.
+/// The wire form of a beacon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Said {
     format: u8,
@@ -55,16 +55,16 @@ struct Said {
     place: SignedStatement<Place>,
 }
 
-/// Somebody of this mesh is on this LAN.
+/// A site of this mesh that was discovered on the LAN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NearbySite {
-    /// Who.
+    /// The site's key.
     pub site: NodeKey,
-    /// Where.
+    /// The site's address.
     pub at: PeerAddress,
 }
 
-/// A site's voice and ear on its LAN.
+/// The sender and receiver of a site's LAN beacons.
 #[derive(Clone, Copy, Debug)]
 pub struct Beacon {
     group: SocketAddrV4,
@@ -72,7 +72,7 @@ pub struct Beacon {
     endpoint: SocketAddr,
 }
 
-/// Who speaks.
+/// The identity of the announcing site.
 pub(crate) struct BeaconIdentity {
     pub(crate) secret: NodeSecret,
     pub(crate) mesh: MeshId,
@@ -81,14 +81,14 @@ pub(crate) struct BeaconIdentity {
 }
 
 impl Beacon {
-    /// `lan`: this machine's address on the LAN to speak to; `None`: on the one the system takes for multicast.
-    /// `endpoint`: where the endpoint listens.
+    /// Creates a beacon that announces `endpoint`. `lan` is this machine's address on the LAN to use; `None` selects
+    /// the system's default for multicast.
     #[must_use]
     pub const fn new(lan: Option<Ipv4Addr>, endpoint: SocketAddr) -> Self {
         Self { group: GROUP, lan, endpoint }
     }
 
-    /// Speaks and listens until it is dropped.
+    /// Sends and receives beacons until dropped.
     pub(crate) async fn run<E: From<NearbySite>>(self, speaker: BeaconIdentity, tell: mpsc::Sender<E>) {
         let BeaconIdentity { secret, mesh, clock, guards } = speaker;
         let mut open: Option<(Ipv4Addr, UdpSocket)> = None;
@@ -97,7 +97,7 @@ impl Beacon {
         loop {
             let from = self.lan.or_else(|| self.found());
             if open.as_ref().map(|(at, _)| *at) != from {
-                // No network yet, or another one: the next turn tries again.
+                // The network is down or has changed: the next round retries.
                 open = from.and_then(|at| Some((at, self.open(at).ok()?)));
             }
             let Some((from, socket)) = &open else {
@@ -114,7 +114,7 @@ impl Beacon {
         }
     }
 
-    /// This machine's address on the LAN that multicast goes to. One that reaches only itself has none.
+    /// Returns this machine's source address for multicast, unless it is loopback.
     fn found(&self) -> Option<Ipv4Addr> {
         match socket::way_to((*self.group.ip()).into())? {
             IpAddr::V4(at) if !at.is_loopback() => Some(at),
@@ -124,7 +124,7 @@ impl Beacon {
 
     fn open(&self, lan: Ipv4Addr) -> io::Result<UdpSocket> {
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
-        // Several nodes of one machine hear the same.
+        // Lets several nodes on one machine receive the same beacons.
         socket.set_reuse_address(true)?;
         socket.set_nonblocking(true)?;
         socket.bind(&self.group.into())?;
@@ -135,7 +135,7 @@ impl Beacon {
     }
 }
 
-/// Until nobody wants to hear of it any more.
+/// Receives beacons until the channel is closed.
 async fn listen<E: From<NearbySite>>(
     socket: &UdpSocket,
     pace: &mut Bucket,
@@ -149,7 +149,7 @@ async fn listen<E: From<NearbySite>>(
             clock.sleep(wait).await;
         }
         let Ok((len, _)) = socket.recv_from(&mut bytes).await else {
-            // The LAN went away; the next turn looks for another.
+            // The LAN is gone; the next round looks for another.
             return std::future::pending().await;
         };
         if let Some(near) = hear(&bytes[..len])
@@ -191,7 +191,7 @@ mod tests {
         let near = NearbySite { site: secret(2).key(), at: PeerAddress::Quic(place(1).at) };
         assert_eq!(hear(&honest, &mesh, Guards::default()), Some(near));
         assert_eq!(hear(&honest, &MeshOf::root(7).id(), Guards::default()), None, "of another mesh");
-        // A site of the mesh is said to be where somebody wants it dialled.
+        // A forged beacon points a site of the mesh at an address of the attacker's choice.
         let mut spoof: Said = canonical::decode(&say(&secret(9), place(666))).unwrap();
         spoof.by = secret(2).key();
         let spoof = canonical::encode(&spoof);
@@ -213,7 +213,7 @@ mod tests {
 
     #[tokio::test]
     async fn two_sites_of_one_lan_hear_each_other() {
-        // A port that is free now, so that tests of other places are not heard.
+        // Use a free port, so that beacons of other test runs are not received.
         let port = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let (clock, tasks) = (Hand::new(), Tasks::default());
         let begin = |node: u8| {
@@ -241,7 +241,7 @@ mod tests {
         };
         let hearing = async {
             for (told, other) in heard.iter_mut().zip([3, 2]) {
-                // One hears its own voice, too.
+                // A site also receives its own beacons.
                 while told.recv().await.unwrap().site != secret(other).key() {}
             }
             let at = PeerAddress::Quic(SocketAddr::from(([127, 0, 0, 1], 7002)));

@@ -1,76 +1,75 @@
-//! What a site does against peers in other hands, where bytes come in. No state here; a test leaves one out and shows
-//! what it is for.
+//! The safeguards that protect a site's input against hostile peers. Tests disable one at a time to show its purpose.
 
 /// One safeguard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Guard {
     /// A frame is no longer than the reader allows.
     Length,
-    /// A frame of a format that is not known is refused.
+    /// Frames of unknown format are rejected.
     Format,
-    /// A stream that ends within a frame has not ended well.
+    /// A stream that ends inside a frame is an error.
     Ending,
-    /// All of an exchange is no longer than its reader allows.
+    /// An exchange stays within its reader's byte budget.
     Budget,
-    /// So many frames of a link are read in a second.
+    /// Frames are rate-limited per link.
     FramePace,
-    /// So many streams of a link are taken in a second.
+    /// New streams are rate-limited per link.
     StreamPace,
-    /// So many streams of a peer are open at once.
+    /// A peer's concurrent streams are limited.
     Streams,
-    /// What is on its way to a peer that takes nothing is bounded, and after a time it is given up.
+    /// Data buffered for a peer that does not read is bounded, and the send times out.
     Stall,
-    /// Before a peer is let in, nothing but its hello is read.
+    /// Only the hello is read before a peer is admitted.
     Quiet,
-    /// The hello has to come in time.
+    /// The hello has a timeout.
     HelloTime,
-    /// The hello is of the node, and to the node, that TLS has proven.
+    /// The hello's sender and recipient match the keys proven by TLS.
     Identity,
-    /// The hello is of the same mesh.
+    /// The hello names the same mesh.
     Mesh,
-    /// The version is the greatest both have.
+    /// The version is the highest that both sides support.
     Version,
-    /// The chain of grants holds, and the door has the last word.
+    /// The grant chain is valid, and the admission policy accepts it.
     Grant,
-    /// Whose grant has lapsed may renew it, and nothing else.
+    /// A peer with an expired grant may only renew it.
     Lapse,
-    /// One address has a share of the connections, and a pace.
+    /// Each address has a connection quota and a rate limit.
     Address,
-    /// An address that may be forged proves itself before it costs anything.
+    /// An address that may be spoofed is validated before it uses resources.
     Retry,
-    /// A peer has a share of the links.
+    /// Each peer has a link quota.
     Peer,
-    /// A record is its author's.
+    /// A record is signed by its author.
     Signature,
-    /// The value of a record is its own.
+    /// A record's value belongs to that record.
     Value,
-    /// A record of the future waits.
+    /// A record dated in the future is deferred.
     Time,
-    /// A peer gives, asks for and is told of what it may hold alone, and this site takes what it may hold.
+    /// A peer sends, requests and learns of only what it may hold, and this site accepts only what it may hold itself.
     Rights,
-    /// A blob is given only to a peer with the right to it.
+    /// A blob is served only to an authorized peer.
     Right,
-    /// What is asked for of a blob is bounded and lies at the edge of a group.
+    /// A requested range is bounded and starts on a group boundary.
     Range,
-    /// So many exchanges about blobs are answered for a peer at once.
+    /// A peer's concurrent blob exchanges are limited.
     Exchanges,
-    /// So many questions who has what are answered for a link in a second.
+    /// Queries for stored blobs are rate-limited per link.
     Questions,
-    /// A piece of a blob is held against its root before it is handed on.
+    /// Each piece is verified against its root before it is passed on.
     Piece,
-    /// A blob of another size or root than was asked for is refused.
+    /// A blob with a different size or root than requested is rejected.
     Claim,
-    /// Pieces of a blob come, and are taken, in time.
+    /// Sending and receiving a piece has a timeout.
     PieceTime,
-    /// An address at which peers see this site counts when several say it.
+    /// An observed address of this site counts only if several peers report it.
     Several,
-    /// So often may a peer have this site dial another, or another be dialled.
+    /// Introductions that a peer requests or delivers are rate-limited.
     Introductions,
-    /// A beacon is the site's that it speaks of.
+    /// A beacon is signed by the site that it announces.
     Beacon,
 }
 
-/// Those a site has: all, but in a test.
+/// The enabled guards: all of them, except in tests.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Guards {
     left_out: &'static [Guard],

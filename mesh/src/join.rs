@@ -1,9 +1,9 @@
-//! How a newcomer becomes a site: one bounded exchange on [`Lane::Join`](crate::link::Lane::Join).
+//! The join protocol, which makes a newcomer a site: one bounded exchange on [`Lane::Join`](crate::link::Lane::Join).
 //!
-//! The newcomer shows the secret of its invitation, to a node whose key the invitation names and TLS has proven. What
-//! it gets is the chain of grants that lets it in; it believes that by the root key the invitation names. With it comes
-//! word of some other sites ([`FallbackSites`]): of forty newcomers the site that let them in can't be everyone's
-//! neighbour. Records follow once it is a peer.
+//! The newcomer presents its invitation secret to a node whose key the invitation names and TLS has proven. It receives
+//! a grant chain and verifies it against the invitation's root key. It also receives a list of other sites
+//! ([`FallbackSites`]), because the inviting site cannot be the neighbour of all of, say, forty newcomers. Records
+//! follow once it is a peer.
 
 use std::sync::Arc;
 
@@ -21,19 +21,19 @@ use crate::link::{Exchange, Link, StreamError};
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"join/1";
 
-/// Most bytes of the question.
+/// The maximum size of the request in bytes.
 pub const MAX_ASK: usize = 256;
 
-/// Most bytes of the answer.
+/// The maximum size of the response in bytes.
 pub const MAX_ANSWER: usize = 64 * 1024;
 
-/// Most other sites a newcomer is told of.
+/// The maximum number of fallback sites sent to a newcomer.
 pub const MAX_OTHERS: usize = 16;
 
-/// Most addresses of each.
+/// The maximum number of addresses per fallback site.
 const MAX_ADDRESSES: usize = 8;
 
-/// What shows that a newcomer was invited.
+/// The secret that proves that a newcomer was invited.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InvitationSecret(pub [u8; 32]);
 
@@ -44,26 +44,26 @@ impl std::fmt::Debug for InvitationSecret {
 }
 
 impl InvitationSecret {
-    /// What is kept of it: nobody finds the secret by that, which is 32 random bytes.
+    /// Returns the hash that is stored. The secret is 32 random bytes, so it cannot be recovered from the hash.
     #[must_use]
     pub fn hash(&self) -> [u8; 32] {
         blake3::derive_key("portolan join secret 1", &self.0)
     }
 }
 
-/// Why a newcomer is not let in, as far as it is told.
+/// The reason for a refusal, as far as the newcomer may know it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum JoinRefusal {
-    /// No such invitation, or none any more: wrong, expired, used by another machine, or tried too often.
+    /// The invitation is wrong, expired, used by another machine, or was tried too often.
     #[error("the invitation is not valid: it is wrong, expired, or used by another machine")]
     NotInvited,
-    /// The site can't take anybody in: it may not issue grants, or could not write one.
+    /// The site cannot admit anyone: it may not issue grants, or failed to write one.
     #[error("the inviting site can't admit new sites at the moment")]
     NotNow,
-    /// A person there has to approve this machine first: it may ask again.
+    /// An operator must approve this machine first; it may retry.
     #[error("an administrator has to approve this machine first")]
     Waits,
-    /// This key was in that mesh and was taken out: it does not come back.
+    /// This key was permanently removed from the mesh.
     #[error(
         "this node's key was permanently removed from that mesh: join with a new key, by using a data directory \
          without a key (or by setting storage.key)"
@@ -76,33 +76,33 @@ pub enum JoinRefusal {
     TooOld(FormatLevel),
 }
 
-/// What lets a newcomer in.
+/// The credentials that admit a newcomer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Admission {
-    /// The key all trust of the mesh begins at.
+    /// The root key of the mesh.
     pub root: NodeKey,
     /// The grants, the root's first, the newcomer's own last.
     pub chain: Vec<EncodedRecord>,
 }
 
-/// Other sites, for a newcomer to turn to when the one that let it in has no place for it. They prove themselves when they are
-/// met, as every site does: what is wrong here costs a dial in vain.
+/// Other sites that a newcomer can connect to if the inviting site has no free slot. They authenticate like any site,
+/// so a wrong entry only costs a failed dial.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FallbackSites {
-    /// The grants that let them in, each after the one it was issued under.
+    /// Their grants, each after the one it was issued under.
     pub grants: Vec<EncodedRecord>,
-    /// Where they are: at most [`MAX_OTHERS`].
+    /// Their addresses, for at most [`MAX_OTHERS`] sites.
     pub sites: Vec<(NodeKey, Vec<PeerAddress>)>,
 }
 
 impl FallbackSites {
-    /// The grants that can be read and are signed by their authors.
+    /// Returns the grants that decode and are signed by their authors.
     #[must_use]
     pub fn held(&self) -> Vec<StoredRecord> {
         self.grants.iter().cloned().filter_map(read).collect()
     }
 
-    /// Nothing when it is more than may be said.
+    /// Returns an empty list if the limits are exceeded.
     fn checked(self) -> Self {
         let fits = self.sites.len() <= MAX_OTHERS && self.sites.iter().all(|(_, at)| at.len() <= MAX_ADDRESSES);
         if fits { self } else { Self::default() }
@@ -115,22 +115,22 @@ enum Answer {
     Refused(JoinRefusal),
 }
 
-/// Why a newcomer did not become a site.
+/// The reason a join failed.
 #[derive(Debug, thiserror::Error)]
 pub enum MeshJoinError {
     /// The link broke.
     #[error("the connection broke: {0}")]
     Broken(#[from] StreamError),
-    /// The site said no.
+    /// The site refused.
     #[error(transparent)]
     Refused(JoinRefusal),
-    /// What it said is no answer, or does not let this node in.
+    /// The response is malformed, or does not admit this node.
     #[error("no valid admission was received: {0}")]
     Malformed(&'static str),
 }
 
-/// Asks to be let in, and believes the answer only as far as the root key proves it: the chain, and what is said of others.
-/// `me` is the newcomer's own key.
+/// Requests admission. Trusts the returned chain and fallback sites only as far as the root key proves them. `me` is
+/// the newcomer's own key.
 pub async fn ask(
     link: &Link,
     secret: InvitationSecret,
@@ -140,7 +140,7 @@ pub async fn ask(
     let (mut send, mut recv) = link.open(HEAD).await?;
     recv.allow(2 * MAX_ANSWER as u64);
     send.send(canonical::encode(&secret).into()).await?;
-    // A site of the first level stops reading after the secret, and answers all the same.
+    // A site of the first level stops reading after the secret, but still responds.
     if send.send(canonical::encode(&FormatLevel::CURRENT).into()).await.is_ok() {
         let _ = send.finish().await;
     }
@@ -149,7 +149,7 @@ pub async fn ask(
         Answer::Refused(refusal) => Err(MeshJoinError::Refused(refusal)),
         Answer::Admitted(admission) => {
             let chain = believe(admission, root, me)?;
-            // Nodes up to 0.1 say nothing of others, and it can be done without.
+            // Nodes up to 0.1 send no fallback sites, which are optional.
             let others = recv.next_within(MAX_ANSWER).await.ok().flatten();
             let others = others.and_then(|frame| canonical::decode::<FallbackSites>(&frame).ok()).unwrap_or_default();
             Ok((chain, others.checked()))
@@ -163,7 +163,7 @@ fn read(sheet: EncodedRecord) -> Option<StoredRecord> {
     Some(StoredRecord { record, value: sheet.value.map(Arc::from) })
 }
 
-/// The chain, when it lets this node in by that root.
+/// Returns the chain if it admits this node under that root.
 pub(crate) fn believe(admission: Admission, root: NodeKey, me: NodeKey) -> Result<Vec<StoredRecord>, MeshJoinError> {
     if admission.root != root {
         return Err(MeshJoinError::Malformed("it belongs to another mesh"));
@@ -173,7 +173,7 @@ pub(crate) fn believe(admission: Admission, root: NodeKey, me: NodeKey) -> Resul
     let own: Option<RecordId> = chain.last().map(|held| held.record.id());
     let trust = MeshTrust::evaluate(root, &chain);
     if let Some(own) = own.filter(|own| trust.grants_of(&me).any(|grant| grant == *own)) {
-        // Any peer can offer a renewal, and the answer is stored without a look at record limits or dates.
+        // Any peer can offer a renewal, and the response is stored without checking record limits or dates.
         let path = trust.path(&own);
         Ok(chain.into_iter().filter(|held| path.contains(&held.record.id())).collect())
     } else {
@@ -181,10 +181,11 @@ pub(crate) fn believe(admission: Admission, root: NodeKey, me: NodeKey) -> Resul
     }
 }
 
-/// Hears a newcomer out: the secret it shows, and the way to answer. One exchange; the link has its own time.
+/// Reads a newcomer's request and returns its secret and a reply handle. Handles one exchange; the link has its own
+/// timeout.
 ///
 /// # Errors
-/// [`MeshJoinError`]; then the link is to be closed.
+/// [`MeshJoinError`]; the caller must close the link.
 pub async fn hear(link: &Link) -> Result<(InvitationSecret, Reply), MeshJoinError> {
     let Exchange { head, send, mut recv } = link.accept().await?;
     if head != HEAD {
@@ -198,7 +199,7 @@ pub async fn hear(link: &Link) -> Result<(InvitationSecret, Reply), MeshJoinErro
     Ok((secret, Reply { send, reads }))
 }
 
-/// The way to answer a newcomer.
+/// The handle for replying to a newcomer.
 #[derive(Debug)]
 pub struct Reply {
     send: crate::link::Send,
@@ -220,17 +221,17 @@ impl Reply {
         if self.reads < required { Err(JoinRefusal::TooOld(required)) } else { Ok(()) }
     }
 
-    /// Lets it in, tells it of others, and ends the exchange.
+    /// Admits the newcomer, sends the fallback sites, and ends the exchange.
     ///
     /// # Errors
-    /// [`StreamError`], also when the chain is longer than an answer may be.
+    /// [`StreamError`], also if the chain exceeds the response size limit.
     pub async fn admit(mut self, admission: Admission, others: &FallbackSites) -> Result<(), StreamError> {
         self.send.send(Bytes::from(canonical::encode(&Answer::Admitted(admission)))).await?;
         self.send.send(Bytes::from(canonical::encode(others))).await?;
         self.send.finish().await
     }
 
-    /// Says no, and ends the exchange.
+    /// Refuses the newcomer and ends the exchange.
     pub async fn refuse(mut self, refusal: JoinRefusal) -> Result<(), StreamError> {
         // A node of the first level can't decode this reason.
         let is_unknown = self.reads == FormatLevel::FIRST && matches!(refusal, JoinRefusal::TooOld(_));

@@ -1,18 +1,18 @@
 //! The network transport between sites.
 //!
-//! The I/O shell around the mesh's machines in `protocol`: it owns endpoints, links and their tasks. It knows no
-//! database, and of HTTP no more than that links travel in it where UDP does not pass.
+//! The I/O shell around the mesh's state machines in `protocol`: it owns endpoints, links and their tasks. It has no
+//! database, and uses HTTP only to carry links where UDP is blocked.
 //!
-//! - [`beacon`]: sites of one LAN find each other.
-//! - [`certificate`]: who is at the other end, proven by TLS.
-//! - [`link`]: a connection to a peer whose key is proven; by QUIC, TCP, or in memory.
-//! - [`hello`]: the first exchange of a link: who may come in, under which version.
-//! - [`endpoint`]: the one door to the network: dials, accepts, caps, drops.
-//! - [`join`]: how a newcomer becomes a site.
-//! - [`renew`]: how a site gets its next grant.
-//! - [`member`]: a site that takes part: the machines of `protocol`, and all that carries out what they decide.
-//! - [`exchange`]: blobs, asked for and given in verified pieces.
-//! - [`ports`]: what a node has to offer for a mesh to run on it.
+//! - [`beacon`]: discovery of sites on the same LAN.
+//! - [`certificate`]: peer authentication by TLS.
+//! - [`link`]: a connection to a peer whose key is proven, over QUIC, TCP or memory.
+//! - [`hello`]: the first exchange of a link: admission and version negotiation.
+//! - [`endpoint`]: dials, accepts, limits and closes connections.
+//! - [`join`]: enrolment of a newcomer as a site.
+//! - [`renew`]: renewal of a site's grant.
+//! - [`member`]: a running site: the state machines of `protocol` and the tasks that carry out their effects.
+//! - [`exchange`]: blob transfer in verified pieces.
+//! - [`ports`]: the interfaces that a node must implement to run a mesh.
 
 pub mod beacon;
 pub mod certificate;

@@ -1,17 +1,17 @@
-//! How fast something may come: so many at once, so many a second. Pure; whoever paces owns the bucket.
+//! Token-bucket rate limiting. Pure; the caller owns the bucket.
 
 use std::time::Duration;
 
-/// How many of something may come.
+/// A rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RateLimit {
-    /// In a second, over time.
+    /// The sustained rate.
     pub per_second: u32,
-    /// At once, after a rest.
+    /// The burst allowed after an idle period.
     pub burst: u32,
 }
 
-/// What is left of a pace. Counted in millionths, so that a second is no step.
+/// A token bucket. It counts in millionths of a token, so that it refills smoothly.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bucket {
     pace: RateLimit,
@@ -22,7 +22,7 @@ pub(crate) struct Bucket {
 const ONE: u64 = 1_000_000;
 
 impl Bucket {
-    /// A full one, at this monotonic time.
+    /// Creates a full bucket at this monotonic time.
     pub(crate) fn new(pace: RateLimit, now: Duration) -> Self {
         Self { pace, left: Self::most(pace), at: now }
     }
@@ -38,7 +38,7 @@ impl Bucket {
         self.at = self.at.max(now);
     }
 
-    /// Takes one; or says how long until there is one.
+    /// Takes a token, or returns the time until one is available.
     pub(crate) fn take(&mut self, now: Duration) -> Result<(), Duration> {
         self.refill(now);
         if let Some(left) = self.left.checked_sub(ONE) {
@@ -54,7 +54,7 @@ impl Bucket {
         self.left < Self::most(self.pace) / 2
     }
 
-    /// How much is left: the fuller, the less is forgotten with it.
+    /// The remaining tokens. The fuller a bucket, the less is lost by evicting it.
     pub(crate) const fn left(&self) -> u64 {
         self.left
     }

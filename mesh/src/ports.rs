@@ -1,7 +1,7 @@
-//! The ports: what the mesh asks of the node it runs in.
+//! The ports: the interfaces that the mesh needs from its node.
 //!
-//! The node implements them over its store; the mesh never sees a file or a table. All are object-safe and answer in
-//! boxed futures, so that a test can put a simulated node behind them.
+//! The node implements them over its store; the mesh never sees a file or a table. All are object-safe and return boxed
+//! futures, so that tests can use a simulated node.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -23,15 +23,15 @@ use crate::endpoint::PeerAddress;
 use crate::exchange::{BlobOffer, PeerBlobRequest};
 use crate::link::{Exchange, Link};
 
-/// An answer on its way.
+/// The boxed future that a port returns.
 pub type PortFuture<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 
-/// A blob this site holds whole.
+/// A blob that this site holds complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlobInfo {
     /// Its length in bytes.
     pub size: u64,
-    /// Its root, proven: this site hashed the whole blob.
+    /// Its root, which this site computed from the whole blob.
     pub root: ContentRoot,
 }
 
@@ -51,14 +51,14 @@ pub trait ArrivingBlob: Debug + Send + Sync + 'static {
     /// Its size, its root and its progress.
     fn offer(&self) -> BlobOffer;
 
-    /// Waits for a group, and returns it behind the tree nodes at these offsets of the outboard; `None` if it will not
-    /// come. The last group comes only once the digest is verified.
+    /// Waits for a group and returns it, preceded by the tree nodes at these outboard offsets; `None` if it will not
+    /// arrive. The last group is returned only once the digest is verified.
     fn piece<'a>(&'a mut self, nodes: &'a [u64], at: u64, len: usize) -> PortFuture<'a, Option<Bytes>>;
 }
 
-/// Blobs a peer may be given. Whether that peer may have them is decided before this is asked.
+/// The source of blobs for peers. The caller checks the peer's authorization first.
 pub trait BlobSource: Debug + Send + Sync + 'static {
-    /// What is known of a blob; `None` when it is not here.
+    /// Looks up a blob; `None` if it is not stored here.
     fn held<'a>(&'a self, digest: &'a Digest) -> PortFuture<'a, Option<BlobInfo>>;
 
     /// Whether this site had the blob and found its copy damaged.
@@ -75,37 +75,37 @@ pub trait BlobSource: Debug + Send + Sync + 'static {
     /// Counts bytes that were sent to a peer.
     fn sent(&self, _link: &Link, _class: protocol::transfer::TransferClass, _bytes: u64) {}
 
-    /// Bytes of a blob from `offset`, at most `limit`; empty at the end.
+    /// Reads at most `limit` bytes of a blob from `offset`; empty at the end.
     fn read<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes>;
 
     /// Nodes of the blob's tree (see [`protocol::tree`]) from byte `offset` of the outboard, at most `limit` bytes.
     fn read_tree<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes>;
 }
 
-/// Who may have a blob, as the node knows it.
+/// The node's authorization of blob requests.
 pub trait BlobRights: Debug + Send + Sync + 'static {
-    /// Whether this peer may be given these bytes as part of this scope: the peer may hold the scope, and the bytes belong
-    /// to something in it here. Knowing a digest is no right.
+    /// Whether this peer may fetch this blob under this scope: the peer may hold the scope, and the blob belongs to
+    /// something in it at this site. Knowing a digest grants no access.
     fn may_give<'a>(&'a self, peer: &'a NodeKey, scope: &'a ScopeId, digest: &'a Digest) -> PortFuture<'a, bool>;
 }
 
-/// A record that is kept here, as far as handing it on needs to know it.
+/// The metadata of a stored record that is needed to forward it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordInfo {
     /// Its scope, id, size on the wire, and whether it is urgent.
     pub notice: Notice,
-    /// When it was written, as its author says.
+    /// Its timestamp, as claimed by its author.
     pub time: HybridTime,
-    /// Who wrote it.
+    /// Its author.
     pub author: NodeKey,
-    /// Whether the others of its scope are judged by it.
+    /// Whether the other records of its scope are evaluated against it.
     pub leads: bool,
     /// Whether it is an endorsement, which bears on trust in any scope.
     pub endorses: bool,
 }
 
 impl RecordInfo {
-    /// Of a record with its value, if that is held.
+    /// Describes a record, including its value if that is stored.
     #[must_use]
     pub fn of(held: &record::StoredRecord) -> Self {
         let record = &held.record;
@@ -123,75 +123,75 @@ impl RecordInfo {
     }
 }
 
-/// What became of records that were to be kept.
+/// The result of storing records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IntakeOutcome {
-    /// New here, and durable.
+    /// The records that are new here and now durable.
     pub taken: Vec<RecordId>,
-    /// Of authors who, as far as is known here, never had a grant. Not kept.
+    /// The records of authors not known to have ever had a grant. They are not stored.
     pub strangers: Vec<RecordId>,
 }
 
-/// What a site wants to find again after a restart, besides records.
+/// The peer state that a site restores after a restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedPeers {
     /// Peers the overlay knew.
     pub passive: Vec<RememberedPeer>,
-    /// Where peers were reached, or said to be; bounded.
+    /// The addresses at which peers were reached or reported; bounded.
     pub addresses: Vec<(NodeKey, Vec<PeerAddress>)>,
 }
 
-/// The records of this site, and who may see what of them. Reads answer from what is durable.
+/// This site's records and their access rules. Reads return only durable state.
 pub trait RecordStore: Debug + Send + Sync + 'static {
-    /// Who is who, and who may hold what, as of now. Cheap: the same object until something changes.
+    /// Returns the current roster. Cheap: it is the same object until something changes.
     fn roster(&self) -> Arc<dyn Roster + Send + Sync>;
 
-    /// Goes on with each commit that changed something: records may have been written, or the roster may be another.
+    /// Returns a counter that advances with each commit that may have written records or changed the roster.
     fn changes(&self) -> watch::Receiver<u64>;
 
-    /// Records in the order in which they came to be kept here, after a place in it (0: from the first), with the place
-    /// of the last one looked at; at most `limit`. None and the same place: there are no more.
+    /// Returns up to `limit` records in storage order after the cursor `after` (0: from the start), and the cursor of
+    /// the last one examined. No records and an unchanged cursor mean the end.
     fn kept(&self, after: u64, limit: usize) -> PortFuture<'_, (Vec<RecordInfo>, u64)>;
 
-    /// Records as they travel, in this order; those that are not here are left out.
+    /// Returns the wire form of these records in the same order, omitting missing ones.
     fn sheets(&self, records: Vec<RecordId>) -> PortFuture<'_, Vec<EncodedRecord>>;
 
-    /// Takes in records whose signatures were checked; durable when it returns. Deliver them to nobody before. Again is
-    /// no harm.
+    /// Stores records whose signatures were verified. They are durable on return and must not be delivered before that.
+    /// Idempotent.
     fn take_in(&self, heard: Vec<record::StoredRecord>) -> PortFuture<'_, IntakeOutcome>;
 
-    /// Keeps what the mesh wants to find again after a restart. Soft: it may be lost.
+    /// Saves the peer state for the next start. Best effort: it may be lost.
     fn remember(&self, memory: SavedPeers) -> PortFuture<'_, ()>;
 
-    /// What [`RecordStore::remember`] kept last.
+    /// Loads the state last saved by [`RecordStore::remember`].
     fn recall(&self) -> PortFuture<'_, SavedPeers>;
 }
 
-/// How a peer may deal with this site.
+/// A peer's access to this site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerTerms {
-    /// As a peer.
+    /// Full access as a peer.
     Full,
-    /// To get a new grant and to hand over what it wrote.
+    /// Only to renew its grant and upload its own records.
     RenewOnly,
 }
 
-/// What the node does for peers beyond records: exchanges whose heads are its own, and the facts it tells of itself.
+/// The node's services for peers beyond records: exchanges with its own heads, and its status.
 ///
-/// What serves an exchange is bounded in number by the mesh and in time by itself; dropping it ends it.
+/// The mesh limits the number of handlers, and each handler limits its own time. Dropping a handler cancels it.
 pub trait Services: Debug + Send + Sync + 'static {
-    /// Serves an exchange that a peer began.
+    /// Serves an exchange that a peer opened.
     fn serve(&self, peer: NodeKey, terms: PeerTerms, exchange: Exchange) -> PortFuture<'_, ()>;
 
     /// Serves a newcomer, who has one exchange and [`crate::endpoint::JOIN_TIME`].
     fn welcome(&self, link: Link) -> PortFuture<'_, ()>;
 
-    /// A peer received this site to renew its grant only: the time to do so, over this link.
+    /// Renews this site's grant over a link on which a peer admitted it for renewal only.
     fn lapsed(&self, link: Link) -> PortFuture<'_, ()>;
 
-    /// How this site is doing; `lag` is filled in by the mesh.
+    /// Returns this site's status; the mesh fills in `lag`.
     fn fields(&self) -> presence::PresenceFields;
 
-    /// Which of these are here whole, in their order, for a peer that may hold the scope.
+    /// Returns whether each of these blobs is stored complete, in order, for a peer that may hold the scope.
     fn has<'a>(&'a self, scope: &'a ScopeId, digests: &'a [Digest]) -> PortFuture<'a, Vec<bool>>;
 }

@@ -1,8 +1,8 @@
-//! How a site gets its next grant: one bounded exchange with an authority.
+//! Grant renewal: one bounded exchange with an authority.
 //!
-//! It goes over any link between the two: one for services while the old grant holds, and the one a lapsed site is
-//! received on to do just this. The site says which grant it writes by; who it is, TLS has proven. It gets a chain of
-//! grants, and believes it as a newcomer does.
+//! It uses any link between the two: a service link while the old grant is valid, or the renewal-only link of a site
+//! whose grant has expired. The site names its current grant; TLS has proven its identity. It receives a grant chain
+//! and verifies it as a newcomer does.
 
 use bytes::Bytes;
 use protocol::canonical;
@@ -15,21 +15,21 @@ use crate::link::{Exchange, Link, StreamError};
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"renew/1";
 
-/// Why a site did not get a grant.
+/// The reason a renewal failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RenewalError {
     /// The link broke.
     #[error("the connection broke: {0}")]
     Broken(#[from] StreamError),
-    /// That site gives none: it is no authority, or may not judge this one.
+    /// The peer refused: it is not an authority, or has no authority over this site.
     #[error("the other site refuses to renew this site's grant")]
     Refused,
-    /// What it said is no answer, or does not let this node in.
+    /// The response is malformed, or does not admit this node.
     #[error(transparent)]
     Malformed(MeshJoinError),
 }
 
-/// Asks for a grant that follows the present one. `me` is this node's own key.
+/// Requests a successor to the current grant. `me` is this node's own key.
 pub async fn ask(
     link: &Link,
     root: NodeKey,
@@ -46,7 +46,7 @@ pub async fn ask(
     believe(answer.ok_or(RenewalError::Refused)?, root, me).map_err(RenewalError::Malformed)
 }
 
-/// Which grant it is about.
+/// Reads the ID of the grant to renew.
 pub async fn hear(exchange: &mut Exchange) -> Result<RecordId, RenewalError> {
     exchange.recv.allow(256);
     let frame = exchange.recv.next_within(32).await?.unwrap_or_default();
@@ -54,7 +54,7 @@ pub async fn hear(exchange: &mut Exchange) -> Result<RecordId, RenewalError> {
     grant.map(RecordId).map_err(|_| RenewalError::Malformed(MeshJoinError::Malformed("it names no grant")))
 }
 
-/// Answers who asked; `None`: it gets no grant here.
+/// Sends the response; `None` refuses the renewal.
 pub async fn answer(exchange: Exchange, admission: Option<Admission>) -> Result<(), StreamError> {
     let Exchange { mut send, .. } = exchange;
     send.send(canonical::encode(&admission).into()).await?;

@@ -1,4 +1,4 @@
-//! What tests stand on: a clock moved by hand, seeds, a mesh with its grants, and waits that end.
+//! Test support: a manual clock, seeds, a mesh with its grants, and waits with timeouts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use tokio::sync::watch;
 use crate::hello::{Door, HelloVerdict};
 use crate::ports::PortFuture;
 
-/// What the wall clock of [`Hand`] says at its start.
+/// The initial wall-clock time of [`Hand`].
 pub(crate) const NOW: Timestamp = Timestamp(1_795_000_000_000);
 
-/// A clock that stands still until it is moved.
+/// A clock that only advances manually.
 #[derive(Clone, Debug)]
 pub(crate) struct Hand(Arc<watch::Sender<Duration>>);
 
@@ -55,7 +55,7 @@ impl Clock for Hand {
     }
 }
 
-/// The same bytes each time.
+/// An entropy source that always returns the same bytes.
 #[derive(Debug)]
 pub(crate) struct Fixed(pub(crate) u8);
 
@@ -69,12 +69,12 @@ pub(crate) fn secret(node: u8) -> NodeSecret {
     NodeSecret::from_seed([node; 32])
 }
 
-/// What comes, or a failed test: nothing here takes long unless it hangs.
+/// Awaits a future, and fails the test if it hangs.
 pub(crate) async fn soon<T>(what: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(30), what).await.expect("it takes too long")
 }
 
-/// Waits until something holds.
+/// Waits until the condition holds.
 pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
     soon(async {
         while !holds() {
@@ -84,14 +84,14 @@ pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
     .await;
 }
 
-/// Lets all other tasks run until none has anything left to do. Only where no I/O is awaited.
+/// Yields until all other tasks are idle. Only valid where no I/O is awaited.
 pub(crate) async fn settled() {
     for _ in 0..1000 {
         tokio::task::yield_now().await;
     }
 }
 
-/// A mesh made for a test: its root, and grants by it.
+/// A test mesh, whose root issues grants.
 #[derive(Clone, Debug)]
 pub(crate) struct MeshOf(NodeSecret);
 
@@ -118,7 +118,7 @@ impl MeshOf {
         self.two(authority, node, 0)
     }
 
-    /// The same with so many labels that it is longer than a hello may be.
+    /// Like `chain_under`, with enough labels to exceed the size limit of a hello.
     pub(crate) fn wide_chain(&self, authority: u8, node: u8) -> Vec<StoredRecord> {
         self.two(authority, node, 60_000)
     }
@@ -152,14 +152,14 @@ fn grant(node: u8, padding: usize) -> Grant {
     grant
 }
 
-/// A door that knows the root and what it is shown.
+/// An admission policy that knows only the root and the presented chain.
 #[derive(Clone, Debug)]
 pub(crate) struct Town {
     root: NodeKey,
     me: NodeKey,
     pub(crate) mine: Vec<StoredRecord>,
     pub(crate) clock: Hand,
-    /// Whom it does not let in, whatever is shown.
+    /// A node that is always rejected.
     pub(crate) closed_to: Option<NodeKey>,
 }
 

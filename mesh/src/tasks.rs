@@ -1,7 +1,7 @@
-//! Tasks: each has an owner, a name and an end.
+//! Owned, named and cancellable tasks.
 //!
-//! The only place of the crate that spawns. A task ends by itself or when its owner says [`Tasks::end`]: it is then
-//! dropped where it waits. A task that panics is logged with its name and takes nothing else down.
+//! This is the only module of the crate that spawns. A task ends by itself or when its owner calls [`Tasks::end`],
+//! which drops it at its current await point. A panic is logged with the task's name and affects nothing else.
 
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,7 +11,7 @@ use std::task::Poll;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The owner of tasks. Cheap to clone; all clones are the same.
+/// A set of tasks. Cheap to clone; all clones share the set.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tasks {
     tasks: TaskTracker,
@@ -19,7 +19,7 @@ pub(crate) struct Tasks {
 }
 
 impl Tasks {
-    /// Starts a task; after the end it is not started.
+    /// Spawns a task, unless the set was already ended.
     pub(crate) fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_boxed(name, Box::pin(task));
     }
@@ -42,23 +42,23 @@ impl Tasks {
         drop(tokio::spawn(self.tasks.track_future(guarded)));
     }
 
-    /// Ends all of them.
+    /// Cancels all tasks.
     pub(crate) fn end(&self) {
         self.end.cancel();
         self.tasks.close();
     }
 
-    /// Lets them end by themselves.
+    /// Closes the set and lets its tasks finish by themselves.
     pub(crate) fn close(&self) {
         self.tasks.close();
     }
 
-    /// Waits until the last is gone; for ever unless [`Tasks::end`] or [`Tasks::close`] was said.
+    /// Waits until all tasks have finished. Never returns unless [`Tasks::end`] or [`Tasks::close`] is called.
     pub(crate) async fn ended(&self) {
         self.tasks.wait().await;
     }
 
-    /// How many there are.
+    /// The number of running tasks.
     #[cfg(test)]
     pub(crate) fn count(&self) -> usize {
         self.tasks.len()

@@ -1,7 +1,7 @@
-//! As much of DER as a certificate of ours needs: tag, length, content. Holds no state.
+//! The subset of DER that node certificates need: tag, length, content.
 //!
-//! Written by hand because it is a page long: what we write is one fixed shape, and what we read is walked over without
-//! recursion, in borrowed slices.
+//! Hand-written because it is small: the writer emits one fixed shape, and the reader walks borrowed slices without
+//! recursion.
 
 /// SEQUENCE.
 pub(super) const SEQUENCE: u8 = 0x30;
@@ -29,7 +29,7 @@ pub(super) const fn context(n: u8) -> u8 {
     0xa0 | n
 }
 
-/// One value: its tag, the length of its parts, its parts.
+/// Encodes one value: the tag, the total length of the parts, then the parts.
 pub(super) fn value(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let len: usize = parts.iter().map(|part| part.len()).sum();
     let mut out = vec![tag];
@@ -49,16 +49,17 @@ pub(super) fn value(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     out
 }
 
-/// Values one after the other.
+/// A reader of consecutive values.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl<'a> Reader<'a> {
-    /// The next value: tag, content, and all its bytes. `None` at the end, and for what is no DER.
+    /// Reads the next value and returns its tag, content and full encoding. `None` at the end, or if it is not valid
+    /// DER.
     pub(super) fn any(&mut self) -> Option<(u8, &'a [u8], &'a [u8])> {
         let whole = self.0;
         let (&tag, rest) = whole.split_first()?;
-        // Tags of several bytes have no place in a certificate.
+        // Certificates have no multi-byte tags.
         if tag & 0x1f == 0x1f {
             return None;
         }
@@ -68,7 +69,7 @@ impl<'a> Reader<'a> {
         } else {
             let (digits, after) = rest.split_at_checked(usize::from(first & 0x7f))?;
             rest = after;
-            // The shortest form only, and no more than certificates have.
+            // Accept only the shortest form, and only lengths that a certificate can have.
             if digits.is_empty() || digits.len() > 3 || digits.first() == Some(&0) {
                 return None;
             }
@@ -83,29 +84,29 @@ impl<'a> Reader<'a> {
         Some((tag, content, whole.get(..whole.len() - rest.len())?))
     }
 
-    /// The next value, which must have this tag: its content.
+    /// Reads the next value, which must have this tag, and returns its content.
     pub(super) fn next(&mut self, tag: u8) -> Option<&'a [u8]> {
         Some(self.whole(tag)?.0)
     }
 
-    /// The next value, which must have this tag: its content, and all its bytes.
+    /// Reads the next value, which must have this tag, and returns its content and full encoding.
     pub(super) fn whole(&mut self, tag: u8) -> Option<(&'a [u8], &'a [u8])> {
         let (found, content, whole) = self.any()?;
         (found == tag).then_some((content, whole))
     }
 
-    /// The next value if it has this tag; nothing is taken otherwise.
+    /// Reads the next value if it has this tag; otherwise consumes nothing.
     pub(super) fn optional(&mut self, tag: u8) -> Option<&'a [u8]> {
         if self.0.first() == Some(&tag) { self.next(tag) } else { None }
     }
 
-    /// `()` when nothing is left.
+    /// Succeeds if no input is left.
     pub(super) fn end(&self) -> Option<()> {
         self.0.is_empty().then_some(())
     }
 }
 
-/// The content of the one value these bytes are.
+/// Returns the content of `bytes`, which must be exactly one value.
 pub(super) fn only(bytes: &[u8], tag: u8) -> Option<&[u8]> {
     let mut reader = Reader(bytes);
     let content = reader.next(tag)?;
@@ -113,7 +114,7 @@ pub(super) fn only(bytes: &[u8], tag: u8) -> Option<&[u8]> {
     Some(content)
 }
 
-/// The bytes of a BIT STRING's content, which must be whole.
+/// Returns the bytes of a BIT STRING, which must have no unused bits.
 pub(super) fn bits(content: &[u8]) -> Option<&[u8]> {
     content.split_first().filter(|(unused, _)| **unused == 0).map(|(_, bytes)| bytes)
 }

@@ -1,9 +1,9 @@
-//! The one certificate of a node: a throw-away TLS key, vouched for by the node's own key.
+//! A node's certificate: an ephemeral TLS key, signed with the node key.
 //!
 //! The format is libp2p's (<https://github.com/libp2p/specs/blob/master/tls/tls.md>): self-signed, with a critical
-//! extension that carries the node's public key and its signature over the TLS key. So a handshake proves a node key and
-//! nothing else; whether that node is let in is decided behind it (`hello`). Times of validity are not looked at: the
-//! TLS key lives as long as the process, and a box without a clock must be able to speak. Holds no state.
+//! extension that carries the node's public key and its signature over the TLS key. A handshake therefore proves only a
+//! node key; admission is decided afterwards (`hello`). Validity dates are ignored: the TLS key lives as long as the
+//! process, and a machine without a clock must be able to connect.
 
 mod der;
 #[cfg(test)]
@@ -19,7 +19,7 @@ use der::Reader;
 pub(crate) use tls::proven;
 pub use tls::{ExpectedPeer, PeerTls};
 
-/// Most bytes of a certificate that is read.
+/// The maximum size of an accepted certificate in bytes.
 pub const MAX_CERTIFICATE: usize = 4096;
 
 /// 1.3.6.1.4.1.53594.1.1
@@ -28,26 +28,26 @@ const EXTENSION: &[u8] = &[0x2b, 0x06, 0x01, 0x04, 0x01, 0x83, 0xa2, 0x5a, 0x01,
 const ED25519: &[u8] = &[0x2b, 0x65, 0x70];
 /// 2.5.4.3
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
-/// What the node signs, before the TLS key.
+/// The prefix of the signed message; the TLS key follows it.
 const PREFIX: &[u8] = b"libp2p-tls-handshake:";
-/// An ed25519 key as the extension says it, in protobuf: type 1, 32 bytes.
+/// The protobuf prefix of an ed25519 key in the extension: type 1, 32 bytes.
 const KEY: &[u8] = &[0x08, 0x01, 0x12, 0x20];
-/// A PKCS#8 ed25519 key up to its 32 bytes.
+/// The PKCS#8 prefix of an ed25519 key; its 32 bytes follow.
 const PKCS8: &[u8] = &[0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
 
-/// Why a certificate proves no node key. Always the peer's fault.
+/// The reason a certificate proves no node key. Always the peer's fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotProven {
-    /// No certificate of this shape.
+    /// The certificate does not have the expected structure.
     #[error("the certificate can't be read")]
     Encoding,
-    /// It is larger than any of ours could be.
+    /// The certificate exceeds the size limit.
     #[error("the certificate is too large")]
     TooLarge,
-    /// It says nothing of a node, or something that is to be understood and is not.
+    /// The node extension is missing, or an unknown extension is critical.
     #[error("the certificate names no node, or has a critical extension that is not known")]
     Extension,
-    /// The node's key is of another kind than ed25519.
+    /// The node key is not ed25519.
     #[error("the node key is not ed25519")]
     KeyType,
     /// The certificate is not signed by its own key.
@@ -58,7 +58,7 @@ pub enum NotProven {
     NodeSignature,
 }
 
-/// A certificate and the key it is for. The key stays in memory and goes with the process.
+/// A certificate and its private key. The key exists only in memory.
 #[derive(Debug)]
 pub struct Certificate {
     /// The certificate.
@@ -68,7 +68,7 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Makes one for a node.
+    /// Creates a certificate for a node.
     #[must_use]
     pub fn new(node: &NodeSecret, entropy: &dyn Entropy) -> Self {
         let mut seed = [0; 32];
@@ -98,16 +98,16 @@ fn extension(critical: bool, oid: &[u8], content: &[u8]) -> Vec<u8> {
     der::value(der::SEQUENCE, &[&der::value(der::OID, &[oid]), &critical, &content])
 }
 
-/// A certificate signed by its own key.
+/// Builds a self-signed certificate.
 fn write(throw_away: &NodeSecret, spki: &[u8], extensions: &[Vec<u8>]) -> Vec<u8> {
     let algorithm = der::value(der::SEQUENCE, &[&der::value(der::OID, &[ED25519])]);
     let name = [der::value(der::OID, &[COMMON_NAME]), der::value(der::UTF8, &[b"portolan"])];
     let name = der::value(der::SEQUENCE, &[&name[0], &name[1]]);
     let name = der::value(der::SEQUENCE, &[&der::value(der::SET, &[&name])]);
-    // From 1975 to 4096, as libp2p has it: the certificate ends with the process.
+    // Valid from 1975 to 4096, as in libp2p: the certificate only lives as long as the process.
     let from = der::value(der::UTC_TIME, &[b"750101000000Z"]);
     let until = der::value(der::GENERAL_TIME, &[b"40960101000000Z"]);
-    // The number must be positive and differ between certificates of one name.
+    // The serial number must be positive and unique among certificates with the same name.
     let mut number = [0; 16];
     for (to, from) in number.iter_mut().zip(throw_away.key().0) {
         *to = from;
@@ -131,7 +131,7 @@ fn write(throw_away: &NodeSecret, spki: &[u8], extensions: &[Vec<u8>]) -> Vec<u8
     der::value(der::SEQUENCE, &[&tbs, &algorithm, &der::value(der::BIT_STRING, &[&[0], &signature.0])])
 }
 
-/// What a certificate says, read but for the node's signature.
+/// A parsed certificate. The node's signature is not checked yet.
 struct Parts<'a> {
     tbs: &'a [u8],
     algorithm: &'a [u8],
@@ -161,7 +161,7 @@ impl<'a> Parts<'a> {
         inner.next(der::SEQUENCE)?;
         inner.next(der::SEQUENCE)?;
         let (key, spki) = inner.whole(der::SEQUENCE)?;
-        // Unique ids of issuer and subject are deprecated and must not be there.
+        // Issuer and subject unique IDs are deprecated and must be absent.
         let extensions = der::only(inner.next(der::context(3))?, der::SEQUENCE)?;
         inner.end()?;
         let mut key = Reader(key);
@@ -171,7 +171,7 @@ impl<'a> Parts<'a> {
         Some(Self { tbs, algorithm, signature, spki, spki_algorithm, spki_key, extensions })
     }
 
-    /// The content of the extension that names the node.
+    /// Returns the content of the extension that identifies the node.
     fn signed_key(&self) -> Result<&'a [u8], NotProven> {
         let mut extensions = Reader(self.extensions);
         let mut found = None;
@@ -187,7 +187,7 @@ impl<'a> Parts<'a> {
             };
             let (oid, critical, content) = read().ok_or(NotProven::Encoding)?;
             if oid == EXTENSION {
-                // Two of them could be read differently by others.
+                // Other implementations could interpret duplicates differently.
                 if found.replace(content).is_some() {
                     return Err(NotProven::Extension);
                 }
@@ -210,7 +210,7 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// The node key a certificate proves for whoever holds its TLS key.
+/// Verifies a certificate and returns the node key that it binds to its TLS key.
 pub fn node_key(certificate: &[u8]) -> Result<NodeKey, NotProven> {
     if certificate.len() > MAX_CERTIFICATE {
         return Err(NotProven::TooLarge);
@@ -236,7 +236,7 @@ pub fn node_key(certificate: &[u8]) -> Result<NodeKey, NotProven> {
     Ok(key)
 }
 
-/// The TLS key of a certificate, for checking the signature over a handshake.
+/// Returns the TLS key of a certificate, for verifying the handshake signature.
 fn tls_key(certificate: &[u8]) -> Result<&[u8], NotProven> {
     Parts::read(certificate).map(|parts| parts.spki).ok_or(NotProven::Encoding)
 }

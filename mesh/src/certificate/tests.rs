@@ -1,4 +1,4 @@
-//! Certificates of ours and of others, and what is wrong with bad ones.
+//! Tests of our own, third-party and invalid certificates.
 
 use std::sync::Arc;
 
@@ -13,8 +13,7 @@ use rustls_pki_types::ServerName;
 
 use super::*;
 
-/// Certificates of the libp2p specification, as it prints them: its ed25519 node, its ECDSA node, and the one whose
-/// node signed another key.
+/// Test vectors from the libp2p specification: an ed25519 node, an ECDSA node, and a node that signed a different key.
 const ED25519_NODE: &str = "308201ae30820156a0030201020204499602d2300a06082a8648ce3d040302302031123010060355040a13096c69627032702e696f310a\
      300806035504051301313020170d3735303130313133303030305a180f34303936303130313133303030305a302031123010060355040a\
      13096c69627032702e696f310a300806035504051301313059301306072a8648ce3d020106082a8648ce3d030107034200040c901d423c\
@@ -61,7 +60,7 @@ fn node() -> NodeSecret {
     NodeSecret::from_seed([7; 32])
 }
 
-/// A certificate with these extensions over the throw-away key 9.
+/// Builds a certificate with these extensions for the ephemeral key 9.
 fn with(extensions: &[Vec<u8>]) -> Vec<u8> {
     let throw_away = NodeSecret::from_seed([9; 32]);
     write(&throw_away, &spki(&throw_away.key()), extensions)
@@ -130,12 +129,12 @@ fn what_is_too_large_is_not_read() {
     assert_eq!(node_key(&large), Err(NotProven::TooLarge));
 }
 
-/// A handshake in memory: what the dialler ends with, and the keys proven to either side.
+/// Runs an in-memory handshake. Returns the client's result and the key proven to each side.
 fn handshake(client: ClientConfig) -> (Result<(), Error>, [Option<NodeKey>; 2]) {
     handshake_with(|_| {}, client)
 }
 
-/// The same with a site that is set up in another way.
+/// Like `handshake`, with a modified server configuration.
 fn handshake_with(
     change: impl Fn(&mut rustls::ServerConfig),
     client: ClientConfig,
@@ -195,7 +194,7 @@ fn who_shows_no_certificate_or_one_whose_key_it_has_not_is_refused() {
     let (_, mut config) = dialler(ExpectedPeer::Anyone);
     config.client_auth_cert_resolver = Arc::new(Nothing);
     assert_eq!(handshake(config).0, Err(Error::NoCertificatesPresented));
-    // A certificate that was seen in somebody's handshake, and a key of one's own.
+    // A certificate copied from another node's handshake, paired with the attacker's own key.
     let (own, mut config) = dialler(ExpectedPeer::Anyone);
     let seen = Certificate::new(&NodeSecret::from_seed([9; 32]), &Fixed(5));
     let key = ring::sign::any_eddsa_type(&own.key).unwrap();
@@ -213,7 +212,7 @@ fn an_older_tls_is_refused() {
     assert!(matches!(handshake(older).0, Err(Error::PeerIncompatible(_))));
 }
 
-/// Whether a second connection brings early data that the site takes, from a peer that would like to.
+/// Whether the site accepts early data on a second connection from a client that offers it.
 fn early(change: impl Fn(&mut rustls::ServerConfig)) -> bool {
     let mut server = PeerTls::new(&Certificate::new(&node(), &Fixed(3))).unwrap().server(&[b"a"]).unwrap();
     change(&mut server);

@@ -1,5 +1,5 @@
-//! TLS as every transport uses it: version 1.3 alone, both sides with a certificate, nothing kept for a later
-//! connection (no tickets, no 0-RTT), no key log. Holds no state.
+//! The TLS configuration of all transports: TLS 1.3 only, mutual authentication, no resumption (no tickets, no 0-RTT),
+//! no key log.
 
 use std::sync::Arc;
 
@@ -18,16 +18,16 @@ use rustls_pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, Unix
 
 use super::{Certificate, NotProven, node_key, tls_key};
 
-/// Whom a dialler wants to meet.
+/// The peer that a dialler expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpectedPeer {
     /// This node and no other.
     Node(NodeKey),
-    /// Whoever answers: only for a newcomer, who then looks at the key.
+    /// Any node. Only for a newcomer, which checks the key afterwards.
     Anyone,
 }
 
-/// What a node shows in every handshake.
+/// The certificate and key that a node presents in every handshake.
 #[derive(Debug)]
 pub struct PeerTls {
     provider: Arc<CryptoProvider>,
@@ -35,10 +35,10 @@ pub struct PeerTls {
 }
 
 impl PeerTls {
-    /// With this certificate.
+    /// Creates the TLS setup for this certificate.
     ///
     /// # Errors
-    /// rustls's, when the key is not usable.
+    /// Fails if rustls cannot use the key.
     pub fn new(certificate: &Certificate) -> Result<Self, Error> {
         let key = ring::sign::any_eddsa_type(&certificate.key)?;
         // Not `with_single_cert`: it reads the certificate itself and refuses the critical extension.
@@ -46,10 +46,10 @@ impl PeerTls {
         Ok(Self { provider: Arc::new(ring::default_provider()), shown })
     }
 
-    /// For those who dial: `alpn` alone is offered.
+    /// Returns a client configuration that offers only `alpn`.
     ///
     /// # Errors
-    /// rustls's, when it has no such version.
+    /// Fails if rustls does not support TLS 1.3.
     pub fn client(&self, expect: ExpectedPeer, alpn: &[u8]) -> Result<ClientConfig, Error> {
         let verifier = Arc::new(Verifier::new(&self.provider, expect));
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
@@ -59,15 +59,15 @@ impl PeerTls {
             .with_client_cert_resolver(Arc::clone(&self.shown) as Arc<_>);
         config.alpn_protocols = vec![alpn.to_vec()];
         config.resumption = Resumption::disabled();
-        // The name of a node is its key, and that is nobody's business on the way.
+        // A node's name is its key, which observers on the path must not see.
         config.enable_sni = false;
         Ok(config)
     }
 
-    /// For those who are dialled.
+    /// Returns a server configuration.
     ///
     /// # Errors
-    /// rustls's, when it has no such version.
+    /// Fails if rustls does not support TLS 1.3.
     pub fn server(&self, alpns: &[&[u8]]) -> Result<ServerConfig, Error> {
         let verifier = Arc::new(Verifier::new(&self.provider, ExpectedPeer::Anyone));
         let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
@@ -82,7 +82,7 @@ impl PeerTls {
     }
 }
 
-/// The node key of whoever is at the other end, as rustls or quinn say it.
+/// Returns the peer's node key from the certificate chain that rustls or quinn reports.
 pub(crate) fn proven(chain: Option<&[CertificateDer<'_>]>) -> Option<NodeKey> {
     match chain {
         Some([one]) => node_key(one).ok(),
@@ -133,7 +133,7 @@ impl Verifier {
     }
 }
 
-/// TLS 1.2 is not offered; whoever speaks it anyway is refused.
+/// Rejects a TLS 1.2 signature; that version is never offered.
 fn not_offered() -> Result<HandshakeSignatureValid, Error> {
     Err(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme.into())
 }

@@ -1,4 +1,4 @@
-//! The second path: what holds over QUIC holds over TCP, for peers that mean well and for those that don't.
+//! Tests that the TCP fallback behaves like QUIC, for both honest and hostile peers.
 
 use std::future::poll_fn;
 use std::net::{TcpListener as Blind, UdpSocket};
@@ -27,7 +27,7 @@ fn tcp(site: &Site) -> PeerAddress {
     PeerAddress::Tcp(site.endpoint.local_tcp_addr().unwrap())
 }
 
-/// Dials and lets time pass until TCP has its turn.
+/// Dials, and advances the clock until TCP is tried.
 async fn dial(from: &Site, to: NodeKey, addresses: &[PeerAddress], lane: Lane) -> Result<AdmittedPeer, HelloError> {
     let passing = async {
         until(|| from.endpoint.inner.dials.available_permits() < MAX_DIALS).await;
@@ -41,7 +41,7 @@ async fn dial(from: &Site, to: NodeKey, addresses: &[PeerAddress], lane: Lane) -
     }
 }
 
-/// Leads every tunnel to one address, or refuses it.
+/// Routes every tunnel to one address, or refuses it.
 struct TunnelsTo(Option<SocketAddr>);
 
 impl TunnelDialer for TunnelsTo {
@@ -97,7 +97,7 @@ async fn two_sites_meet_over_tcp_and_either_begins() {
                 assert_eq!(soon(recv.next()).await, Ok(None));
             }
         }
-        // Either side's word arrives.
+        // The close code arrives from either side.
         if lane == Lane::Control {
             ours.link.close(CloseCode::DROPPED);
             assert_eq!(soon(theirs.link.closed()).await, LinkEnd::Theirs(CloseCode::DROPPED));
@@ -116,7 +116,7 @@ async fn tcp_is_taken_where_udp_does_not_pass_and_not_where_it_does() {
     let addresses = [PeerAddress::Quic(hole.local_addr().unwrap()), tcp(&two)];
     let (ours, _theirs) = tokio::join!(dial(&one, two.key, &addresses, Lane::Control), two.accept());
     assert_eq!(ours.unwrap().link.path(), LinkTransport::Tcp);
-    // Time stands still: UDP has all of it for itself.
+    // The clock is stopped, so only UDP is tried.
     let addresses = [tcp(&two), two.quic()];
     let turn = async {
         until(|| one.endpoint.inner.dials.available_permits() < MAX_DIALS).await;
@@ -138,7 +138,7 @@ async fn whoever_is_not_the_peer_that_was_meant_hears_nothing_over_tcp_either() 
     until(|| two.strangers() == 0).await;
 }
 
-/// A listener of the node's own, which hands over what is for a peer.
+/// Starts another listener of the node, which hands over peer connections.
 async fn other_listener(site: &Site, connections: usize) -> (PeerAddress, impl Future<Output = ()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = PeerAddress::Tcp(listener.local_addr().unwrap());
@@ -164,7 +164,7 @@ async fn who_came_to_another_listener_is_a_peer_like_any_other() {
         let addresses = [address];
         let (ours, theirs) = tokio::join!(dial(&one, two.key, &addresses, Lane::Control), two.accept());
         assert_eq!((ours.unwrap().link.path(), theirs.link.peer()), (LinkTransport::Tcp, one.key));
-        // And it has no more rights for that.
+        // A connection that was handed over gets no extra rights.
         let other = Site::with(4, |_| {}, Guards::default());
         two.endpoint.inner.places.lock().strangers = Caps::default().strangers;
         assert!(dial(&other, two.key, &addresses, Lane::Control).await.is_err());
@@ -187,7 +187,7 @@ async fn shutting_says_so_over_tcp_and_ends_all_tasks() {
     assert_eq!(two.endpoint.inner.setting.tasks.count() + two.endpoint.inner.tasks.count(), 0);
 }
 
-/// A peer that is let in, and whose process then stands still with its connections open.
+/// Connects an admitted peer whose process then freezes with its connections open.
 async fn frozen(site: &Site) -> Link {
     let (key, addresses, (freeze, frozen)) = (site.key, [tcp(site)], tokio::sync::oneshot::channel::<()>());
     let evil = std::thread::Builder::new().spawn(move || {
@@ -212,7 +212,7 @@ async fn a_peer_that_gives_no_sign_of_life_is_lost() {
     let addresses = [tcp(&two)];
     let (ours, theirs) = tokio::join!(dial(&one, two.key, &addresses, Lane::Control), two.accept());
     let (ours, link) = (ours.unwrap(), frozen(&two).await);
-    // Whoever is there has time to answer at each step; whoever is not is lost after some.
+    // A live peer has time to answer at each step; a dead one times out after a few.
     let LinkLimits { keep_alive, .. } = LinkLimits::default();
     soon(async {
         while link.end().is_none() {
@@ -228,7 +228,7 @@ async fn a_peer_that_gives_no_sign_of_life_is_lost() {
     assert_eq!((link.end(), theirs.link.end()), (Some(LinkEnd::Lost), None));
 }
 
-/// A peer with a proven key that speaks h2 itself.
+/// Connects a peer with a proven key that speaks raw h2.
 async fn evil(site: &Site) -> io::Result<SendRequest<Bytes>> {
     let tls = PeerTls::new(&Certificate::new(&secret(EVIL), &Fixed(EVIL))).unwrap();
     let tls = TlsConnector::from(Arc::new(tls.client(ExpectedPeer::Anyone, Lane::Control.alpn()).unwrap()));
@@ -240,19 +240,19 @@ async fn evil(site: &Site) -> io::Result<SendRequest<Bytes>> {
     Ok(requests)
 }
 
-/// How many connections one address can hold open of 20.
+/// Returns how many of 20 connections one address can hold open.
 async fn flooded(guards: Guards) -> usize {
     let site = site(2, guards);
     let mut open = Vec::new();
     for _ in 0..20 {
         open.push(TcpStream::connect(site.endpoint.local_tcp_addr().unwrap()).await.unwrap());
     }
-    // Each was taken or refused once one more has been.
+    // Once a later connection is handled, all earlier ones were accepted or refused.
     let most = if guards.has(Guard::Address) { Caps::default().strangers_per_address } else { 20 };
     until(|| site.strangers() == most).await;
     settled().await;
     let held = site.strangers();
-    // Who says nothing at all loses its place, too.
+    // A connection that sends nothing also loses its slot.
     site.clock.advance(HELLO_TIME);
     until(|| site.strangers() == 0).await;
     held
@@ -266,7 +266,7 @@ async fn connections_of_tcp_share_the_places_of_their_address() {
 
 type Asked = (h2::client::ResponseFuture, h2::SendStream<Bytes>);
 
-/// `/calls`, and behind it twenty requests that say this.
+/// Requests `/calls`, then sends twenty requests with this body.
 async fn ask(site: &Site, path: &str, words: &'static [u8]) -> Vec<Asked> {
     let requests = evil(site).await.unwrap();
     let mut asked = Vec::new();
@@ -280,7 +280,7 @@ async fn ask(site: &Site, path: &str, words: &'static [u8]) -> Vec<Asked> {
     asked
 }
 
-/// With which word a stranger is refused.
+/// Returns the close code with which an unadmitted peer is refused.
 async fn refused(path: &str, words: &'static [u8]) -> Option<CloseCode> {
     let site = site(2, Guards::default());
     let mut asked = ask(&site, path, words).await;
@@ -305,12 +305,12 @@ async fn a_stranger_over_tcp_that_says_no_hello_is_refused() {
     assert_eq!(refused("/calls", b"").await, Some(CloseCode::TOO_SLOW), "one that only waits to be called");
 }
 
-/// How many exchanges of a stranger are kept, of twenty that begin and fall silent.
+/// Returns how many of twenty stalled exchanges from an unadmitted peer are kept.
 async fn kept(guards: Guards) -> usize {
     let site = site(2, guards);
     let mut kept = 0;
     for (answer, mut send) in ask(&site, "/exchange", b"\x01").await.into_iter().skip(1) {
-        // Each is answered: by a beginning, by a reset, or by a reset behind the beginning.
+        // Each gets response headers, a reset, or headers followed by a reset.
         if soon(answer).await.is_err() {
             continue;
         }

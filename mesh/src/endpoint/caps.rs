@@ -1,9 +1,9 @@
-//! Who gets one of the places: shares by address, so that nobody at one address takes them all. [`Counts`] owns the
-//! numbers; it decides purely, by the time it is given.
+//! Connection limits with per-address quotas, so that one address cannot take all slots. [`Counts`] holds the counters;
+//! it is pure and is given the time.
 //!
-//! An address is believed only when it has proven itself: as long as there is plenty of everything it needn't, and when
-//! anything runs low it has to (a stateless retry, which costs a round trip and no memory). So somebody who forges
-//! addresses takes at most a part of anyone's share. Of IPv6 a /56 is one address: a customer has as much.
+//! While capacity is plentiful, addresses need no validation. When anything runs low, an address must pass a stateless
+//! retry, which costs a round trip and no memory. An attacker who spoofs addresses can thus take only part of anyone's
+//! quota. An IPv6 /56 counts as one address, because a single customer gets that much.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -13,24 +13,24 @@ use std::time::Duration;
 use crate::guard::{Guard, Guards};
 use crate::pace::{Bucket, RateLimit};
 
-/// How many of everything an endpoint takes. Dials of this site count for [`Caps::links_per_peer`] alone.
+/// The connection limits of an endpoint. Outgoing dials count only towards [`Caps::links_per_peer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caps {
-    /// Links others dialled, let in and open.
+    /// Open, admitted inbound links.
     pub links: usize,
-    /// Of those, from one address: sites behind one NAT share it.
+    /// Inbound links from one address. Sites behind one NAT share this limit.
     pub links_per_address: usize,
-    /// Links with one peer on one lane; the oldest is closed for the newest, which is more likely alive.
+    /// Links with one peer on one lane. The oldest is closed in favour of the newest, which is more likely alive.
     pub links_per_peer: usize,
-    /// Connections not let in yet.
+    /// Connections not yet admitted.
     pub strangers: usize,
-    /// Of those, kept for addresses from which somebody was let in before.
+    /// The slots for unadmitted connections that are reserved for addresses with an earlier admission.
     pub reserved: usize,
-    /// Connections not let in yet from one address.
+    /// Connections not yet admitted from one address.
     pub strangers_per_address: usize,
-    /// New connections from one address.
+    /// The rate limit for new connections from one address.
     pub pace: RateLimit,
-    /// Addresses whose pace is remembered.
+    /// The number of addresses whose rate is tracked.
     pub addresses: usize,
 }
 
@@ -49,7 +49,7 @@ impl Default for Caps {
     }
 }
 
-/// What is counted as one address.
+/// The unit that counts as one address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Origin(u128);
 
@@ -62,28 +62,28 @@ impl Origin {
     }
 }
 
-/// What one address has.
+/// The usage of one address.
 #[derive(Clone, Copy, Debug)]
 struct Share {
     strangers: usize,
     links: usize,
-    /// Somebody from there was let in before.
+    /// Whether a peer from this address was admitted before.
     known: bool,
     pace: Bucket,
 }
 
-/// What becomes of a new connection.
+/// The decision on a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pass {
-    /// It is looked at.
+    /// Proceed with the handshake.
     Enter,
-    /// Its address has to prove itself first.
+    /// Validate the address first.
     Retry,
-    /// There is no place for it.
+    /// No slot is free.
     Refuse,
 }
 
-/// How many there are.
+/// The current connection counts.
 #[derive(Debug)]
 pub(super) struct Counts {
     caps: Caps,
@@ -98,7 +98,7 @@ impl Counts {
         Self { caps, guards, strangers: 0, links: 0, shares: BTreeMap::new() }
     }
 
-    /// Decides on a new connection, and counts it when it enters. `proven`: its address is not forged.
+    /// Decides on a new connection, and counts it if accepted. `proven` means its address is validated.
     fn arrive(&mut self, origin: Origin, proven: bool, now: Duration) -> Pass {
         let caps = self.caps;
         if !self.shares.contains_key(&origin) {
@@ -125,7 +125,7 @@ impl Counts {
         Pass::Enter
     }
 
-    /// Forgets an address with nothing open: one nobody was let in from, and that lately did least.
+    /// Evicts an idle address, preferring one with no earlier admission and the least recent activity.
     fn make_room(&mut self) {
         if self.shares.len() < self.caps.addresses {
             return;
@@ -136,7 +136,7 @@ impl Counts {
         least.map(|origin| self.shares.remove(&origin));
     }
 
-    /// A stranger was let in; whether there is a place for it.
+    /// Counts an admitted connection as a link. Returns whether a slot was free.
     fn admit(&mut self, origin: Origin) -> bool {
         if self.links >= self.caps.links {
             return false;
@@ -161,11 +161,11 @@ impl Counts {
     }
 }
 
-/// The counts, shared by those who hold places.
+/// The counts, shared by all slot holders.
 #[derive(Clone, Debug)]
 pub(super) struct Places(Arc<Mutex<Counts>>);
 
-/// A place; given back when dropped.
+/// A connection slot, released on drop.
 #[derive(Debug)]
 pub(super) struct Place {
     places: Places,
@@ -194,7 +194,7 @@ impl Places {
 }
 
 impl Place {
-    /// Its holder was let in; `None`, and the place is given back, when there are too many.
+    /// Converts the slot after admission. Returns `None` and releases it if there are too many links.
     pub(super) fn admit(mut self) -> Option<Self> {
         self.is_link = self.places.lock().admit(self.origin);
         self.is_link.then_some(self)
@@ -270,7 +270,7 @@ mod tests {
         };
         assert_eq!(forged(Guards::default()), (4, Some(Pass::Retry), true));
         assert_eq!(forged(Guards::without(&[Guard::Retry])), (12, Some(Pass::Refuse), false));
-        // In somebody's name: what is left of that one's share is enough for it.
+        // Spoofing a victim's address leaves the victim enough of its quota.
         let places = Places::new(CAPS, Guards::default());
         let (_held, _) = held(&places, std::iter::repeat_n(four(7), 100), false);
         assert!(places.arrive(four(7), true, Duration::ZERO).is_ok());

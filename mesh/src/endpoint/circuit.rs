@@ -46,7 +46,7 @@ impl Inner {
 }
 
 impl Endpoint {
-    /// Makes a blob link of a circuit that this site opened. Takes [`HELLO_TIME`] at most.
+    /// Establishes a blob link over a circuit that this site opened. Takes [`HELLO_TIME`] at most.
     pub(crate) async fn dial_circuit(&self, peer: NodeKey, circuit: Connection) -> Result<AdmittedPeer, HelloError> {
         let inner = &self.inner;
         let mut late = inner.setting.clock.sleep(HELLO_TIME);
@@ -65,7 +65,7 @@ impl Endpoint {
         Ok(met)
     }
 
-    /// Takes a circuit that a peer opened. It counts towards the share of the relay's address.
+    /// Accepts a circuit that a peer opened. It counts towards the quota of the relay's address.
     pub(crate) fn accept_circuit(&self, relay: SocketAddr, circuit: Connection) {
         let inner = Arc::clone(&self.inner);
         let clock = &inner.setting.clock;

@@ -1,5 +1,5 @@
-//! Going to a peer: all its addresses, UDP first, and whoever proves to be it first. Owns the tries; those that come too
-//! late are closed.
+//! Dialling a peer: races its addresses, UDP first, and keeps the first connection that proves the peer's key. Owns the
+//! attempts and closes the losers.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -22,24 +22,24 @@ use crate::certificate::ExpectedPeer;
 use crate::hello::HelloError;
 use crate::link::{CloseCode, Lane, Link, LinkContext, quic, tcp};
 
-/// Most addresses of a peer that are tried.
+/// The maximum number of addresses tried for a peer.
 pub const MAX_TRIED: usize = 8;
 
-/// How long one address has for itself before the next is tried beside it.
+/// The delay before the next address is tried in parallel.
 pub const STAGGER: Duration = Duration::from_millis(250);
 
-/// How long UDP has for itself before TCP is tried beside it.
+/// The head start of UDP before TCP is tried in parallel.
 pub const TCP_AFTER: Duration = Duration::from_secs(1);
 
-/// What TLS is told for a name; it is not sent.
+/// The server name passed to TLS; it is never sent.
 pub(super) const NAME: &str = "portolan";
 
-/// Where a peer may be found.
+/// An address of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum PeerAddress {
-    /// By QUIC, at this UDP port.
+    /// QUIC, at this UDP address.
     Quic(SocketAddr),
-    /// By HTTP/2 over TLS, at this TCP port.
+    /// HTTP/2 over TLS, at this TCP address.
     Tcp(SocketAddr),
 }
 
@@ -52,7 +52,7 @@ impl fmt::Display for PeerAddress {
     }
 }
 
-/// Text that is no address of a peer.
+/// The text is not a valid peer address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a peer address must be quic:IP:PORT or tcp:IP:PORT")]
 pub struct PeerAddressError;
@@ -72,7 +72,7 @@ impl FromStr for PeerAddress {
 }
 
 impl Inner {
-    /// A link whose key is proven, and nothing else.
+    /// Connects to a peer. The link's key is proven, but the peer is not yet admitted.
     pub(super) async fn reach(
         &self,
         whom: ExpectedPeer,
@@ -121,7 +121,7 @@ impl Inner {
 
 type Try<'a> = Pin<Box<dyn Future<Output = Result<Link, HelloError>> + Send + 'a>>;
 
-/// The first that succeeds; what the last said when none does.
+/// Returns the first attempt that succeeds, or the last error if none does.
 async fn first(mut tries: Vec<Try<'_>>) -> Result<Link, HelloError> {
     let mut last = HelloError::NotReached;
     poll_fn(move |cx| {
@@ -133,7 +133,7 @@ async fn first(mut tries: Vec<Try<'_>>) -> Result<Link, HelloError> {
             }
             (Some(_), Poll::Ready(Ok(_))) => false,
             (_, Poll::Ready(Err(why))) => {
-                // That somebody answered and was not who we meant says more than silence elsewhere.
+                // An answer from the wrong node is more informative than silence at other addresses.
                 last = if last == HelloError::NotProven { last } else { why };
                 false
             }
@@ -164,7 +164,7 @@ fn not_reached(error: &ConnectionError) -> HelloError {
     }
 }
 
-/// rustls says what it found wrong as the cause of an I/O error.
+/// Classifies an I/O error; rustls reports its failures as the cause of one.
 fn not_proven(error: &io::Error) -> HelloError {
     match error.kind() == io::ErrorKind::InvalidData {
         true => HelloError::NotProven,

@@ -15,7 +15,7 @@ use crate::certificate::ExpectedPeer;
 use crate::link::Lane;
 
 impl Endpoint {
-    /// Succeeds when the peer proves its key at the address. No link comes of it. The caller bounds the wait.
+    /// Succeeds if the peer proves its key at the address. Creates no link. The caller sets the timeout.
     pub(crate) async fn dial_back(&self, peer: NodeKey, address: PeerAddress) -> Option<()> {
         let tls = self.inner.tls.client(ExpectedPeer::Node(peer), Lane::Control.alpn()).ok()?;
         match address {

@@ -1,4 +1,4 @@
-//! Peers in other hands, over real QUIC on loopback. [`Evil`] speaks quinn itself and keeps to no bound of ours.
+//! Tests with hostile peers over real QUIC on loopback. [`Evil`] uses quinn directly and ignores our limits.
 
 use std::task::{Context, Poll};
 
@@ -15,7 +15,7 @@ use crate::stage::{Fixed, Hand, MeshOf, Town, secret, settled, soon, until};
 
 const EVIL: u8 = 3;
 
-/// A peer with a proven key and no manners.
+/// A misbehaving peer with a proven key.
 struct Evil {
     quic: quinn::Endpoint,
     config: quinn::ClientConfig,
@@ -41,7 +41,7 @@ impl Evil {
     }
 }
 
-/// What is there already.
+/// Polls a future once and returns its output if it is ready.
 fn at_once<T>(future: impl Future<Output = T>) -> Option<T> {
     let mut future = std::pin::pin!(future);
     match future.as_mut().poll(&mut Context::from_waker(std::task::Waker::noop())) {
@@ -50,13 +50,13 @@ fn at_once<T>(future: impl Future<Output = T>) -> Option<T> {
     }
 }
 
-/// A frame as it is on the wire.
+/// Encodes a frame for the wire.
 fn frame(bytes: &[u8]) -> Vec<u8> {
     let [_, a, b, c] = u32::try_from(bytes.len()).unwrap().to_be_bytes();
     [&[1, a, b, c], bytes].concat()
 }
 
-/// The frame of a hello that is let in.
+/// Returns the frame of a valid hello.
 fn hello(to: &Site) -> Vec<u8> {
     said_to(to.key)
 }
@@ -67,15 +67,14 @@ fn said_to(to: NodeKey) -> Vec<u8> {
     hello::spoken(&HelloContext { me: secret(EVIL).key(), versions: Versions::OURS, limits, door, guards }, to)
 }
 
-/// Opens a stream and says this.
+/// Opens a stream and sends these bytes.
 async fn say(connection: &Connection, bytes: &[u8]) -> (SendStream, RecvStream) {
     let (mut send, recv) = soon(connection.open_bi()).await.unwrap();
     let _ = soon(send.write_all(bytes)).await;
     (send, recv)
 }
 
-/// Connects, says these bytes on the first stream, ends it, and tells with which code it was refused; `None` when it was
-/// let in.
+/// Connects, sends these bytes on the first stream and finishes it. Returns the close code, or `None` if admitted.
 async fn first_words(site: &Site, words: &[u8]) -> Option<CloseCode> {
     let evil = Evil::new(Lane::Control);
     let connection = evil.connect(site).await.unwrap();
@@ -125,20 +124,20 @@ async fn frames_of_an_unknown_format_and_frames_cut_short_pass_where_nothing_loo
     let (head, hello) = (frame(hello::HEAD), hello(&site));
     assert_eq!(first_words(&site, &[&head[..], &[9], &frame(&hello)[1..]].concat()).await, None);
     let site = Site::with(2, |_| {}, Guards::without(&[Guard::Ending]));
-    // The hello is whole, and then a frame begins and does not end.
+    // A complete hello, followed by a truncated frame.
     let hello = self::hello(&site);
     let words = [&head[..], &frame(&hello), &[1, 0, 0, 1]].concat();
     assert_eq!(first_words(&site, &words).await, None);
     assert_eq!(first_words(&Site::new(2), &words).await, Some(CloseCode::MALFORMED));
 }
 
-/// How many strangers are left of one that connects and says nothing, when the time for a hello is over.
+/// Returns the number of unadmitted connections left after a silent peer's hello timeout.
 async fn stalled(guards: Guards) -> usize {
     let site = Site::with(2, |_| {}, guards);
     let evil = Evil::new(Lane::Control);
     let connection = evil.connect(&site).await.unwrap();
     let (_send, _recv) = say(&connection, &frame(hello::HEAD)[..3]).await;
-    // Accepting, the peer's arrival, the link's end, its streams, and the head that is cut short.
+    // The tasks: accept loop, the peer's arrival, link closure, its streams, and the truncated head.
     until(|| site.endpoint.inner.tasks.count() + site.endpoint.inner.setting.tasks.count() == 5).await;
     assert_eq!(site.strangers(), 1);
     site.clock.advance(HELLO_TIME);
@@ -156,7 +155,7 @@ async fn who_says_nothing_loses_its_place() {
     assert_eq!(stalled(Guards::without(&[Guard::HelloTime])).await, 1);
 }
 
-/// How many connections one address can hold open of 30.
+/// Returns how many of 30 connections one address can hold open.
 async fn flooded(guards: Guards) -> usize {
     let site = Site::with(2, |_| {}, guards);
     let evil = Evil::new(Lane::Control);
@@ -175,7 +174,7 @@ async fn a_flood_of_connections_gets_the_share_of_its_address() {
     assert_eq!(flooded(Guards::without(&[Guard::Address])).await, 30);
 }
 
-/// How many streams a stranger can open.
+/// Returns how many streams an unadmitted peer can open.
 async fn opened(guards: Guards) -> usize {
     let site = Site::with(2, |_| {}, guards);
     let connection = Evil::new(Lane::Control).connect(&site).await.unwrap();
@@ -195,11 +194,11 @@ async fn a_stranger_has_one_stream() {
     assert_eq!(opened(Guards::without(&[Guard::Quiet])).await, LinkLimits::default().streams as usize);
 }
 
-/// How many bytes a stranger gets rid of that are not read.
+/// Returns how many unread bytes an unadmitted peer can send.
 async fn pushed(guards: Guards) -> usize {
     let site = Site::with(2, |_| {}, guards);
     let connection = Evil::new(Lane::Control).connect(&site).await.unwrap();
-    // Only a part of a head: the stream is taken, and nothing of it read beyond the head.
+    // Only part of a head: the stream is accepted, and nothing beyond the head is read.
     let (mut send, _recv) = soon(connection.open_bi()).await.unwrap();
     let mut sent = 0;
     let piece = vec![0xee; 64 * 1024];
@@ -219,7 +218,7 @@ async fn a_stranger_sends_little_ahead() {
     assert!(pushed(Guards::without(&[Guard::Quiet])).await > 2 << 20);
 }
 
-/// An evil peer that was let in, and the link to it.
+/// Admits a hostile peer and returns its connection and the link to it.
 async fn let_in(site: &Site, evil: &Evil) -> (Connection, Link) {
     let connection = evil.connect(site).await.unwrap();
     let words = [frame(hello::HEAD), frame(&hello(site))].concat();
@@ -230,7 +229,7 @@ async fn let_in(site: &Site, evil: &Evil) -> (Connection, Link) {
     (connection, met.link)
 }
 
-/// A peer that was let in, asked for something, and from then on is there no more, without a word.
+/// Connects an admitted peer that sends a request and then silently disappears.
 async fn gone(site: &Site) -> Link {
     let (address, key, (freeze, frozen)) = (site.address(), site.key, tokio::sync::oneshot::channel::<()>());
     let evil = std::thread::Builder::new().spawn(move || {
@@ -250,14 +249,14 @@ async fn gone(site: &Site) -> Link {
         runtime.shutdown_background();
     });
     let link = site.accept().await.link;
-    // Its question is here before it goes.
+    // Its request arrives before it disappears.
     until(|| link.has_arrived()).await;
     freeze.send(()).unwrap();
     evil.unwrap().join().unwrap();
     link
 }
 
-/// How many MiB the site keeps for a peer that takes nothing, and what comes of it in the end.
+/// Returns how many MiB the site buffers for a peer that reads nothing, and the final error.
 async fn untaken(guards: Guards) -> (usize, Option<StreamError>) {
     let site = Site::with(2, |config| config.limits.window = 1 << 20, guards);
     let link = gone(&site).await;
@@ -292,13 +291,13 @@ async fn a_peer_that_takes_nothing_costs_a_window_and_is_given_up() {
     assert_eq!(untaken(Guards::without(&[Guard::Stall])).await, (64, None), "all of it is kept");
 }
 
-/// How many streams a peer that was let in can have open at once.
+/// Returns how many streams an admitted peer can have open at once.
 async fn exhausted(limit: u32) -> usize {
     let site = Site::with(2, |config| config.limits.streams = limit, Guards::default());
     let evil = Evil::new(Lane::Control);
     let (connection, link) = let_in(&site, &evil).await;
     let (mut open, mut taken) = (Vec::new(), Vec::new());
-    // That more are allowed arrives after the welcome.
+    // The raised limit arrives after the welcome.
     let opening = async {
         loop {
             let mut stream = connection.open_bi().await.unwrap();
@@ -306,7 +305,7 @@ async fn exhausted(limit: u32) -> usize {
             open.push(stream);
         }
     };
-    // quinn says that a place is free when an eighth of them are.
+    // quinn announces free stream slots once an eighth of them are free.
     let enough = (limit - limit / 8) as usize;
     let taking = async {
         while taken.len() < enough {
@@ -331,7 +330,7 @@ async fn streams_are_as_many_as_allowed_and_no_more() {
     assert!((430..=500).contains(&many), "nothing but the limit holds it back: {many}");
 }
 
-/// How many links one peer has after it dialled five times.
+/// Returns how many links a peer has after dialling five times.
 async fn dialled_again(guards: Guards) -> usize {
     let site = Site::with(2, |_| {}, guards);
     let evil = Evil::new(Lane::Control);
@@ -357,7 +356,7 @@ async fn a_peer_that_vanishes_is_noticed() {
         config.limits.idle = Duration::from_secs(3);
     };
     let site = Site::with(2, quick, Guards::default());
-    // A peer that is there, and says nothing for longer than that, stays.
+    // A live peer that is idle for longer than that stays connected.
     let other = Site::with(4, quick, Guards::default());
     let (stays, _theirs) = tokio::join!(other.dial(&site, Lane::Control), site.accept());
     let link = gone(&site).await;

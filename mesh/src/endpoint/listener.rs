@@ -1,5 +1,5 @@
-//! Connections by TCP: those that come to the endpoint's own port, and those that another listener of the node hands
-//! over. Owns nothing: places, tasks and links are the endpoint's.
+//! Inbound TCP connections, from the endpoint's own port or handed over by another listener of the node. The endpoint
+//! owns all slots, tasks and links.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use super::{Endpoint, Inner, STAGGER, socket};
 use crate::hello::HELLO_TIME;
 use crate::link::tcp;
 
-/// A connection whose first words of TLS were read, and not answered yet.
+/// A connection whose TLS ClientHello was read but not yet answered.
 pub type Begun = StartHandshake<TcpStream>;
 
 impl Endpoint {
-    /// Takes over a connection that came to another listener, and said that it is for one of the lanes
-    /// ([`Lane::of`](crate::link::Lane::of)). From here on it is counted, judged and bounded like any other.
+    /// Takes over a connection from another listener whose ALPN names a lane ([`Lane::of`](crate::link::Lane::of)). It
+    /// is then counted, checked and limited like any other.
     pub fn take_over(&self, begun: Begun) {
         let Ok(remote) = begun.io.peer_addr() else { return };
         let config = self.inner.by_tcp();
@@ -32,7 +32,7 @@ impl Endpoint {
 impl Inner {
     pub(super) async fn listen_to(self: Arc<Self>, listener: TcpListener) {
         loop {
-            // A failed accept is of one connection, or of too many open files: then a place has to become free first.
+            // Accept fails for a single connection, or on too many open files, in which case one must close first.
             let Ok((stream, remote)) = listener.accept().await else {
                 self.setting.clock.sleep(STAGGER).await;
                 continue;
@@ -44,11 +44,11 @@ impl Inner {
         }
     }
 
-    /// A connection that wants to be a link, if there is a place for it.
+    /// Accepts an inbound connection if a slot is free.
     fn take(self: &Arc<Self>, remote: SocketAddr, begin: impl FnOnce() -> Option<Accept<TcpStream>>) {
         let clock = &self.setting.clock;
         let late = clock.sleep(HELLO_TIME);
-        // Its address is proven: it has answered.
+        // The TCP handshake has validated its address.
         if let Ok(place) = self.places.arrive(remote.ip(), true, clock.monotonic())
             && let Some(connecting) = begin()
         {

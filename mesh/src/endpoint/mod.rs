@@ -1,8 +1,9 @@
-//! The endpoint: the one door of a site to the network. It owns the socket, all tasks behind it, and the counts.
+//! A site's network endpoint. It owns the socket, the tasks behind it and the connection counts.
 //!
-//! One UDP port for all lanes, told apart by ALPN; who dials uses the same socket, so that one rule of a firewall is
-//! enough. Where UDP does not pass the same goes over TCP. A connection first gets a place ([`Caps`]), then proves a node key (TLS), then is let in (`hello`); only then
-//! does anybody above hear of it. Links are owned by those who hold them; shutting the endpoint ends them all.
+//! All lanes share one UDP port and are distinguished by ALPN. Dials use the same socket, so one firewall rule is
+//! enough. TCP is the fallback where UDP is blocked. A connection first gets a slot ([`Caps`]), then proves a node key
+//! (TLS), then is admitted (`hello`); only then is it passed to higher layers. Links belong to their holders; shutting
+//! down the endpoint closes them all.
 
 #[cfg(test)]
 mod by_tcp;
@@ -46,68 +47,69 @@ pub use listener::Begun;
 pub use routes::LOOK_EVERY;
 pub use tunnel::{OpeningTunnel, TuneSocket, TunnelDialer, TunnelStream};
 
-/// The port of a site, unless configured otherwise.
+/// The default port of a site.
 pub const PORT: u16 = 7420;
 
-/// Most dials at once; more wait.
+/// The maximum number of concurrent dials; further dials wait.
 pub const MAX_DIALS: usize = 64;
 
-/// How long a newcomer's link lasts.
+/// The lifetime of a newcomer's link.
 pub const JOIN_TIME: Duration = Duration::from_secs(30);
 
-/// Most peers that were let in and wait for [`Endpoint::accept`].
+/// The maximum number of admitted peers queued for [`Endpoint::accept`].
 pub const MAX_ARRIVED: usize = 64;
 
-/// How long [`Endpoint::shut`] waits for peers to hear of it.
+/// The time [`Endpoint::shut`] waits for peers to be notified.
 pub const FAREWELL_TIME: Duration = Duration::from_secs(3);
 
-/// What an endpoint is to be.
+/// The configuration of an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndpointConfig {
-    /// Where it listens: address and UDP port.
+    /// The UDP listen address.
     pub listen: SocketAddr,
-    /// Where it listens for those whose UDP does not pass: address and TCP port.
+    /// The TCP listen address, for peers whose UDP is blocked.
     pub listen_tcp: Option<SocketAddr>,
-    /// Whether newcomers may come: whether the site can take somebody in.
+    /// Whether to accept newcomers, that is, whether the site can enrol other sites.
     pub newcomers: bool,
-    /// Bounds of each link.
+    /// The limits of each link.
     pub limits: LinkLimits,
-    /// Bounds of all together.
+    /// The limits across all links.
     pub caps: Caps,
 }
 
 impl EndpointConfig {
-    /// With the defaults of all bounds.
+    /// Creates a configuration with the default limits.
     #[must_use]
     pub fn new(listen: SocketAddr) -> Self {
         Self { listen, listen_tcp: None, newcomers: false, limits: LinkLimits::default(), caps: Caps::default() }
     }
 }
 
-/// Who came.
+/// An inbound connection.
 #[derive(Debug)]
 pub enum Arrival {
-    /// A peer that was let in, on [`Lane::Control`] or [`Lane::Blob`].
+    /// An admitted peer, on [`Lane::Control`] or [`Lane::Blob`].
     Peer(AdmittedPeer),
-    /// Somebody with an invitation, or without. Nothing is known but its key; it has one exchange, and [`JOIN_TIME`].
+    /// A node that wants to join, with or without an invitation. Only its key is known; it gets one exchange and
+    /// [`JOIN_TIME`].
     Newcomer(Link),
 }
 
-/// Why there is no endpoint.
+/// The reason an endpoint could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum EndpointError {
-    /// The port can't be had.
+    /// The port could not be bound.
     #[error("can't listen on {0}: {1}")]
     Socket(SocketAddr, #[source] io::Error),
     /// TLS can't be set up with this key.
     #[error(transparent)]
     Tls(#[from] quic::QuicTlsError),
-    /// The certificate can't be made.
+    /// The certificate could not be created.
     #[error("the certificate can't be used: {0}")]
     Certificate(String),
 }
 
-/// One door to the network. Dropped, it is shut without a farewell.
+/// A network endpoint. Dropping it shuts it down without notifying peers.
 pub struct Endpoint {
     inner: Arc<Inner>,
     arrived: tokio::sync::Mutex<mpsc::Receiver<Arrival>>,
@@ -116,12 +118,12 @@ pub struct Endpoint {
 struct Inner {
     quic: quinn::Endpoint,
     tls: PeerTls,
-    /// How links by TCP are taken, whichever listener they came to, and whether newcomers are.
+    /// The TLS configuration for inbound TCP links from any listener, and whether newcomers are accepted.
     by_tcp: Mutex<(Arc<ServerConfig>, bool)>,
     config: EndpointConfig,
     host: HelloContext,
     setting: LinkContext,
-    /// Those that outlive no shutting; the links' own get a moment to say farewell.
+    /// Tasks that are aborted at shutdown. The links' own tasks get a moment to notify their peers.
     tasks: Tasks,
     tcp: Option<SocketAddr>,
     tunnels: OnceLock<Arc<dyn TunnelDialer>>,
@@ -132,14 +134,14 @@ struct Inner {
     arrivals: mpsc::Sender<Arrival>,
 }
 
-/// How often one that was not let in is named in the log.
+/// The minimum interval between log lines about rejected peers.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
 
-/// Peers that were not let in since one was named in the log.
+/// The peers rejected since the last log line.
 #[derive(Debug, Default)]
 struct Refused {
     count: u64,
-    /// When one may be named again.
+    /// The earliest time of the next log line.
     next: Duration,
 }
 
@@ -204,22 +206,23 @@ impl Endpoint {
         Ok(Self { inner, arrived: tokio::sync::Mutex::new(arrived) })
     }
 
-    /// Where it listens by UDP.
+    /// Returns the local UDP address.
     ///
     /// # Errors
-    /// The socket's.
+    /// Any error of the socket.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.inner.quic.local_addr()
     }
 
-    /// Where it listens by TCP, if it does.
+    /// The local TCP address, if it listens on TCP.
     #[must_use]
     pub fn local_tcp_addr(&self) -> Option<SocketAddr> {
         self.inner.tcp
     }
 
-    /// Goes to a peer and is let in there. All addresses are tried, one [`STAGGER`] after the other, those of TCP after
-    /// [`TCP_AFTER`]; the first at which that very node answers counts. Takes [`HELLO_TIME`] at most, besides the wait for a place among [`MAX_DIALS`].
+    /// Dials a peer and performs the hello. Addresses are tried [`STAGGER`] apart, TCP addresses after [`TCP_AFTER`];
+    /// the first at which the expected node answers wins. Takes [`HELLO_TIME`] at most, plus the wait for one of the
+    /// [`MAX_DIALS`] slots.
     pub async fn dial(&self, peer: NodeKey, addresses: &[PeerAddress], lane: Lane) -> Result<AdmittedPeer, HelloError> {
         let _dial = self.inner.dials.acquire().await.map_err(|_| HelloError::Busy)?;
         let mut late = self.inner.setting.clock.sleep(HELLO_TIME);
@@ -229,7 +232,7 @@ impl Endpoint {
         Ok(met)
     }
 
-    /// Goes to a site with an invitation. There is no hello: what is said is the invitation's.
+    /// Dials a site to join it with an invitation. The invitation protocol replaces the hello.
     ///
     /// # Errors
     /// [`HelloError::NotReached`], [`HelloError::NotProven`], [`HelloError::Busy`], [`HelloError::RefusedByPeer`].
@@ -241,15 +244,15 @@ impl Endpoint {
         Ok(link)
     }
 
-    /// The next that came; `None` once the endpoint is shut. One task at a time waits here.
+    /// Waits for the next arrival; `None` after shutdown. Only one task waits at a time.
     pub async fn accept(&self) -> Option<Arrival> {
         self.arrived.lock().await.recv().await
     }
 
-    /// Whether newcomers may come from now on: the site's rights may have changed. Those that are there stay.
+    /// Sets whether newcomers are accepted, as the site's rights may change. Connected newcomers stay.
     ///
     /// # Errors
-    /// [`EndpointError`]; then all is as before.
+    /// [`EndpointError`]; nothing is changed.
     pub fn take_newcomers(&self, newcomers: bool) -> Result<(), EndpointError> {
         let Inner { quic, tls, by_tcp, setting, .. } = &*self.inner;
         let mut present = by_tcp.lock().unwrap_or_else(PoisonError::into_inner);
@@ -261,13 +264,13 @@ impl Endpoint {
         Ok(())
     }
 
-    /// Links with peers that were let in, dialled or not.
+    /// The number of inbound and outbound links with admitted peers.
     #[must_use]
     pub fn links(&self) -> usize {
         self.inner.peers().values().flatten().filter(|link| link.is_open()).count()
     }
 
-    /// The open links for blobs, dialled or not.
+    /// The open blob links, inbound and outbound.
     #[must_use]
     pub fn blob_links(&self) -> Vec<Link> {
         let peers = self.inner.peers();
@@ -275,7 +278,7 @@ impl Endpoint {
         links.filter_map(WeakLink::open_link).collect()
     }
 
-    /// Ends all links with this peer: its rights ended.
+    /// Closes all links with a peer whose rights have ended.
     pub fn drop_peer(&self, peer: &NodeKey) {
         for lane in Lane::ALL {
             for link in self.inner.peers().remove(&(*peer, lane)).into_iter().flatten() {
@@ -284,7 +287,7 @@ impl Endpoint {
         }
     }
 
-    /// Ends all links and all tasks, tells the peers so, and gives the ports back. Takes [`FAREWELL_TIME`] at most.
+    /// Closes all links, notifies the peers, stops all tasks and releases the ports. Takes [`FAREWELL_TIME`] at most.
     pub async fn shut(&self) {
         let Inner { quic, setting, tasks, .. } = &*self.inner;
         self.inner.close();
@@ -303,7 +306,7 @@ impl Endpoint {
     }
 }
 
-/// How those are received that dial this site, by QUIC and by TCP.
+/// Builds the server configurations for QUIC and TCP.
 fn received(
     tls: &PeerTls,
     newcomers: bool,
@@ -347,7 +350,7 @@ impl Inner {
         }
     }
 
-    /// One that dials us, from its first datagram until it is let in or gone.
+    /// Handles an inbound connection from its first datagram until it is admitted or closed.
     async fn arrive(self: Arc<Self>, incoming: Incoming, place: Place, mut late: Sleep) {
         let remote = incoming.remote_address();
         let Ok(connecting) = incoming.accept() else { return };
@@ -360,7 +363,7 @@ impl Inner {
         self.receive(link, remote, place, late).await;
     }
 
-    /// One whose key is proven, until it is let in or gone.
+    /// Handles a connection with a proven key until it is admitted or closed.
     async fn receive(self: Arc<Self>, link: Link, remote: SocketAddr, place: Place, late: Sleep) {
         if link.lane() == Lane::Join {
             return self.take_newcomer(link, place);
@@ -370,7 +373,7 @@ impl Inner {
             Ok(met) => {
                 let Some(place) = place.admit() else { return met.link.close(CloseCode::TOO_MANY) };
                 self.keep(&met.link, Some(place));
-                // Whoever is to take it may be behind; a peer of a site that does not keep up is told so.
+                // The consumer may lag; if the queue is full, the peer is notified.
                 if let Err(mpsc::error::TrySendError::Full(Arrival::Peer(met))) =
                     self.arrivals.try_send(Arrival::Peer(met))
                 {
@@ -381,7 +384,7 @@ impl Inner {
         }
     }
 
-    /// Names who was not let in. Of a flood one each minute, so that it does not fill the log.
+    /// Logs a rejected peer, at most once a minute so that a flood does not fill the log.
     fn tell_of(&self, remote: SocketAddr, peer: NodeKey, why: &HelloError) {
         tracing::debug!(%remote, ?peer, %why, "a peer was not let in");
         if !why.is_wrong() {
@@ -397,7 +400,7 @@ impl Inner {
         }
     }
 
-    /// A newcomer keeps its place among strangers, and is gone after [`JOIN_TIME`].
+    /// Accepts a newcomer. It keeps its unadmitted slot and is closed after [`JOIN_TIME`].
     fn take_newcomer(self: &Arc<Self>, link: Link, place: Place) {
         let (loose, ended) = (link.loose(), link.closed());
         let late = self.setting.clock.sleep(JOIN_TIME);
@@ -447,7 +450,7 @@ impl Inner {
         });
     }
 
-    /// Closes all there is; the tasks of links end by that.
+    /// Closes all links and the socket, which ends the links' tasks.
     fn close(&self) {
         for link in std::mem::take(&mut *self.peers()).into_values().flatten() {
             link.close(CloseCode::DONE);

@@ -1,5 +1,5 @@
-//! Sites behind filters that let in only whom they have spoken to, as a NAT does: what neither can alone, both can who
-//! dial each other at once.
+//! Hole-punching tests. Each site is behind a NAT-like filter that passes only packets from addresses it has sent to,
+//! so they connect only by dialling each other simultaneously.
 
 use std::collections::BTreeSet;
 use std::io::IoSliceMut;
@@ -23,7 +23,7 @@ struct Filter {
 }
 
 impl Filter {
-    /// Puts a site behind one.
+    /// Puts a site behind a filter.
     fn before(site: &Site) -> Arc<Self> {
         let socket = TokioRuntime.wrap_udp_socket(UdpSocket::bind("127.0.0.1:0").unwrap()).unwrap();
         let filter = Arc::new(Self { socket, spoken_to: Mutex::default(), dropped: AtomicUsize::new(0) });
@@ -80,7 +80,7 @@ impl AsyncUdpSocket for Filter {
 async fn two_that_dial_each_other_at_once_pass_the_filters_before_both() {
     let (one, two) = (Site::new(2), Site::new(3));
     let filters = [&one, &two].map(Filter::before);
-    // One alone speaks to a wall.
+    // A one-sided dial is filtered out.
     let giving_up = async {
         until(|| filters[1].dropped.load(Ordering::Relaxed) > 1).await;
         one.clock.advance(HELLO_TIME);
@@ -93,7 +93,7 @@ async fn two_that_dial_each_other_at_once_pass_the_filters_before_both() {
     assert_eq!(met.map(drop), Err(HelloError::NotReached));
     let (ours, theirs) = tokio::join!(one.dial(&two, Lane::Control), two.dial(&one, Lane::Control));
     assert!(ours.is_ok() || theirs.is_ok(), "{ours:?} {theirs:?}");
-    // The way is open for whatever both have to say.
+    // The hole is now open for further links.
     let blobs = soon(two.endpoint.dial(one.key, &[one.quic()], Lane::Blob)).await.unwrap();
     assert_eq!(blobs.link.path(), LinkTransport::Quic);
 }

@@ -1,7 +1,7 @@
-//! What follows when this machine gets another address: its links end at once, not when silence has shown that they are
-//! dead. [`Routes`] owns from where each peer was spoken with last.
+//! Detection of local address changes, so that affected links close at once instead of timing out. [`Routes`] holds the
+//! last source address used for each peer.
 //!
-//! The socket itself needs nothing: where it listens on every address, what is dialled next leaves from the new one.
+//! The socket needs no change: if it listens on all addresses, the next dial uses the new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,19 +11,19 @@ use std::time::Duration;
 use super::{Inner, socket};
 use crate::link::CloseCode;
 
-/// How often it is looked at.
+/// The interval between route checks.
 pub const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 struct Routes(BTreeMap<IpAddr, IpAddr>);
 
 impl Routes {
-    /// Peers to whom the way leads from another address than before. `way`: from which it does now.
+    /// Returns the peers whose source address has changed. `way` gives the current source address.
     fn changed(&mut self, peers: &BTreeSet<IpAddr>, way: impl Fn(IpAddr) -> Option<IpAddr>) -> Vec<IpAddr> {
         self.0.retain(|peer, _| peers.contains(peer));
         let mut changed = Vec::new();
         for peer in peers {
-            // Without any way nothing is lost yet: the old one may come back.
+            // Having no route is not a change: the old one may come back.
             let Some(now) = way(*peer) else { continue };
             if self.0.insert(*peer, now).is_some_and(|before| before != now) {
                 changed.push(*peer);

@@ -1,4 +1,4 @@
-//! Sockets as an endpoint wants them. Holds no state.
+//! Socket setup for the endpoint.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -15,7 +15,7 @@ const UDP_BUFFER: usize = 2 << 20;
 /// Bytes that wait unsent in a TCP socket. Those of a pull queue behind them.
 const UNSENT: u32 = 256 * 1024;
 
-/// A UDP socket there. On every address of IPv6 (`[::]`) IPv4 comes by it as well, whatever the system's default is.
+/// Binds a UDP socket. On `[::]` it also receives IPv4, regardless of the system default.
 pub(super) fn udp(address: SocketAddr) -> io::Result<UdpSocket> {
     let socket = bound(address, Type::DGRAM, Protocol::UDP)?;
     // The kernel grants as much as `net.core.rmem_max` allows.
@@ -23,7 +23,7 @@ pub(super) fn udp(address: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket.into())
 }
 
-/// The same for TCP.
+/// Binds a TCP listener, dual-stack like `udp`.
 pub(super) fn tcp(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = bound(address, Type::STREAM, Protocol::TCP)?;
     socket.listen(BACKLOG)?;
@@ -34,24 +34,24 @@ pub(super) fn tcp(address: SocketAddr) -> io::Result<TcpListener> {
 fn bound(address: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), kind, Some(protocol))?;
     if kind == Type::STREAM {
-        // A node that starts again has its port back at once.
+        // Lets a restarted node rebind its port at once.
         socket.set_reuse_address(true)?;
     }
     if address.is_ipv6() && address.ip().is_unspecified() {
         socket.set_only_v6(false)?;
     }
-    // An address that this machine has not yet, as by DHCP: it is reached there as soon as it has it.
+    // Allows an address that is not assigned yet, as with DHCP. It is reachable once assigned.
     #[cfg(target_os = "linux")]
     if address.is_ipv4() { socket.set_freebind_v4(true) } else { socket.set_freebind_v6(true) }?;
     socket.bind(&address.into())?;
     Ok(socket)
 }
 
-/// Small frames go at once. And BBR is asked for: on a link that loses one packet in a hundred it fills four fifths, and
-/// what systems take by themselves a thirtieth.
+/// Sends small frames without delay and requests BBR. At 1 % packet loss, BBR uses four fifths of the link, and the
+/// usual default a thirtieth.
 pub(super) fn tune(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    // A kernel without it, or one that keeps it for root, goes on with what it has.
+    // If the kernel lacks BBR or restricts it to root, the default stays.
     #[cfg(target_os = "linux")]
     let _ = SockRef::from(stream).set_tcp_congestion(b"bbr");
     #[cfg(target_os = "linux")]
@@ -70,7 +70,7 @@ pub fn tcp_controller() -> Option<String> {
     None
 }
 
-/// From which address of this machine a datagram to that one would leave; `None`: from none. Sends nothing.
+/// Returns the local source address for datagrams to `peer`, or `None` if there is no route. Sends nothing.
 pub(crate) fn way_to(peer: IpAddr) -> Option<IpAddr> {
     let any = if peer.is_ipv4() { IpAddr::V4(Ipv4Addr::UNSPECIFIED) } else { IpAddr::V6(Ipv6Addr::UNSPECIFIED) };
     let socket = UdpSocket::bind((any, 0)).ok()?;
@@ -117,7 +117,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn an_address_may_come_later_than_the_node() {
-        // One for documentation (RFC 5737), which no machine has.
+        // A documentation address (RFC 5737), which no machine has.
         let later = SocketAddr::from(([192, 0, 2, 7], 0));
         assert_eq!(udp(later).unwrap().local_addr().unwrap().ip(), later.ip());
         assert_eq!(tcp(later).unwrap().local_addr().unwrap().ip(), later.ip());

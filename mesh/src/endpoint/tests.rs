@@ -1,4 +1,4 @@
-//! Endpoints that mean well, over loopback. [`Site`] is the kit.
+//! Tests of honest endpoints over loopback. [`Site`] is the fixture.
 
 use std::net::UdpSocket;
 
@@ -9,7 +9,7 @@ use crate::hello::PeerReception;
 use crate::link::LinkEnd;
 use crate::stage::{Fixed, Hand, MeshOf, Town, secret, soon, until};
 
-/// A site with a door to the network.
+/// A test site with an endpoint.
 pub(crate) struct Site {
     pub(crate) endpoint: Endpoint,
     pub(crate) clock: Hand,
@@ -95,7 +95,7 @@ async fn whoever_is_not_the_peer_that_was_meant_hears_nothing() {
     let met = soon(one.endpoint.dial(wrong, &[two.quic()], Lane::Control)).await;
     assert_eq!(met.map(drop), Err(HelloError::NotProven));
     until(|| two.strangers() == 0).await;
-    // Of several addresses the one where it answers counts.
+    // Of several addresses, the one at which the peer answers is used.
     let other = Site::new(4);
     let addresses = [two.quic(), other.quic()];
     let dialling = one.endpoint.dial(other.key, &addresses, Lane::Control);
@@ -125,7 +125,7 @@ async fn a_newcomer_has_one_exchange_and_little_time_where_newcomers_may_come() 
     let open = Site::with(4, |config| config.newcomers = true, Guards::default());
     let refused = soon(one.endpoint.dial_to_join(ExpectedPeer::Anyone, &[closed.quic()])).await;
     assert_eq!(refused.map(drop), Err(HelloError::NotProven), "it has no such lane");
-    // It has become an authority, and is none any more.
+    // It becomes an authority, then stops being one.
     closed.endpoint.take_newcomers(true).unwrap();
     drop(soon(one.endpoint.dial_to_join(ExpectedPeer::Anyone, &[closed.quic()])).await.unwrap());
     closed.endpoint.take_newcomers(false).unwrap();

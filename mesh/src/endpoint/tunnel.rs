@@ -37,7 +37,7 @@ impl Endpoint {
 }
 
 impl Inner {
-    /// The ways to a TCP address, in the order in which they are tried. A direct connection follows a tunnel, because many
+    /// Returns the routes to a TCP address in the order to try them. A direct connection follows a tunnel, because many
     /// proxies refuse ports that the firewall allows.
     pub(super) fn tcp_ways(&self, to: SocketAddr) -> impl Iterator<Item = TcpWay<'_>> {
         let direct: OpeningTunnel<'_> = Box::pin(async move {
@@ -50,7 +50,7 @@ impl Inner {
     }
 }
 
-/// One way to a TCP address.
+/// One route to a TCP address.
 pub(super) struct TcpWay<'a> {
     opening: OpeningTunnel<'a>,
     to: SocketAddr,

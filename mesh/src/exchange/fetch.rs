@@ -1,4 +1,5 @@
-//! Asking for blobs: one request, its verdict, and the pieces as they prove themselves. State is that of one exchange.
+//! The client side of blob exchanges: a request, its verdict, and the pieces, verified as they arrive. State is per
+//! exchange.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use super::message::{
 use crate::guard::Guard;
 use crate::link::{Link, Recv, StreamError};
 
-/// How long a peer may take until it answers.
+/// The timeout for a peer's response.
 pub const ANSWER_TIME: Duration = Duration::from_secs(30);
 
 /// An offset that no blob reaches.
@@ -27,55 +28,55 @@ const BEHIND_THE_END: u64 = 1 << 62;
 /// A request for a range of a blob.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerBlobRequest {
-    /// The scope it is wanted for.
+    /// The scope for which it is requested.
     pub scope: ScopeId,
     /// The blob.
     pub digest: Digest,
     /// Its length, where it is known.
     pub size: Option<u64>,
-    /// Its root, as somebody claims; `None`: whatever the peer says.
+    /// Its claimed root; `None` accepts the peer's.
     pub root: Option<ContentRoot>,
-    /// From which byte on, at the edge of a group.
+    /// The first byte, on a group boundary.
     pub offset: u64,
-    /// How many bytes, at most [`MAX_RANGE`]; the end of the blob comes before. With 0, only the verdict is wanted.
+    /// The number of bytes, at most [`MAX_RANGE`]; the blob may end earlier. 0 requests only the verdict.
     pub length: u64,
-    /// The further terms.
+    /// Additional request parameters.
     pub terms: SwarmTerms,
 }
 
-/// Why nothing (more) came of a request.
+/// The reason a blob request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerBlobError {
     /// The link or the stream ended.
     #[error(transparent)]
     Broken(#[from] StreamError),
-    /// It took too long.
+    /// The request timed out.
     #[error("the peer is too slow")]
     Slow,
-    /// The stream ended before all was there.
+    /// The stream ended before the range was complete.
     #[error("the answer ends early")]
     Truncated,
-    /// What came is no answer to what was asked.
+    /// The response is malformed or does not match the request.
     #[error("{0}")]
     Malformed(&'static str),
-    /// A blob of another length than it has.
+    /// The peer reported a wrong blob size.
     #[error("the peer says the blob has {said} bytes, it has {expected}")]
     Size {
-        /// What it has.
+        /// The known size.
         expected: u64,
-        /// What the peer says.
+        /// The size that the peer reported.
         said: u64,
     },
-    /// A piece that its root does not vouch for.
+    /// A piece failed verification against the root.
     #[error(transparent)]
     Piece(#[from] BadPiece),
-    /// The request is none that may be made.
+    /// The request is invalid.
     #[error("the request is invalid")]
     Unaskable,
 }
 
 impl PeerBlobError {
-    /// Whether the peer said what is not so, and not just too little of what is.
+    /// Whether the peer sent false data, as opposed to incomplete data.
     #[must_use]
     pub const fn is_lie(&self) -> bool {
         match self {
@@ -85,16 +86,16 @@ impl PeerBlobError {
     }
 }
 
-/// What a peer answers.
+/// A peer's response to a blob request.
 #[derive(Debug)]
 pub enum PeerBlobAnswer {
-    /// It has the blob, and gives it.
+    /// It has the blob and sends it.
     Here(Box<PeerBlobStream>),
-    /// It has none of it for us.
+    /// It does not have the blob, or we may not fetch it.
     NotHere,
-    /// It has it under another root than the one asked for.
+    /// It has the blob under a different root than requested.
     OtherRoot,
-    /// Its upload is full.
+    /// Its upload slots are full.
     Busy(BlobOffer, Referral),
     /// It has accepted an order to fetch, and has no source yet.
     Searching,
@@ -105,13 +106,13 @@ pub enum PeerBlobAnswer {
 /// A piece of a blob, verified if the offer has a root.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// Where it lies in the blob.
+    /// Its offset in the blob.
     pub at: u64,
     /// Its bytes.
     pub bytes: Bytes,
 }
 
-/// A part of a blob on its way in. Dropped, the peer sends no more.
+/// An incoming range of a blob. Dropping it stops the peer from sending.
 #[derive(Debug)]
 pub struct PeerBlobStream {
     link: Link,
@@ -122,11 +123,11 @@ pub struct PeerBlobStream {
     slice: Option<SliceVerifier>,
 }
 
-/// Asks for a part of a blob. A site of 0.3.0 is asked for a stored blob, whatever the terms say.
+/// Requests a range of a blob. A 0.3.0 site is asked only for a stored blob, regardless of the terms.
 pub async fn ask(link: &Link, request: &PeerBlobRequest) -> Result<PeerBlobAnswer, PeerBlobError> {
     let PeerBlobRequest { scope, digest, size, root, offset, length, ref terms } = *request;
     let terms = (link.version() >= SWARM_VERSION).then_some(terms);
-    // A site of 0.3.0 takes no empty range, and sends nothing for one behind the end.
+    // A 0.3.0 site rejects an empty range, but sends nothing for a range past the end.
     let (offset, length) = if terms.is_none() && length == 0 { (BEHIND_THE_END, 1) } else { (offset, length) };
     let want = Want { version: VERSION, scope, digest, root, offset, length };
     if !want.is_sound(terms) {
@@ -136,7 +137,7 @@ pub async fn ask(link: &Link, request: &PeerBlobRequest) -> Result<PeerBlobAnswe
     let (recv, first) = within(link, ANSWER_TIME, async {
         let (send, mut recv) = link.open(&head).await?;
         send.finish().await?;
-        // Nodes: less than groups within the range, and what leads to its two ends.
+        // Tree nodes: fewer than the groups in the range, plus the paths to its two ends.
         let groups = length.min(MAX_RANGE).div_ceil(GROUP as u64);
         recv.allow(groups * (GROUP + NODE + 8) as u64 + 128 * NODE as u64 + MAX_VERDICT as u64 + 16);
         let first = recv.next_within(MAX_VERDICT).await?;
@@ -178,7 +179,7 @@ pub async fn ask(link: &Link, request: &PeerBlobRequest) -> Result<PeerBlobAnswe
 }
 
 impl PeerBlobStream {
-    /// The peer's copy. Its size and its root are those that were asked for, if any were.
+    /// The peer's copy. Its size and root match the request, if that specified them.
     #[must_use]
     pub const fn offer(&self) -> BlobOffer {
         self.offer
@@ -190,8 +191,8 @@ impl PeerBlobStream {
         self.slice.as_ref().map_or(&[], SliceVerifier::path)
     }
 
-    /// The next piece; `None` when all are there, or all that have reached the peer. After an error no more is to be asked.
-    /// It may be dropped while it waits.
+    /// Returns the next piece, or `None` at the end of the range or of the data that has reached the peer. Must not be
+    /// called after an error. Cancel-safe.
     pub async fn next(&mut self) -> Result<Option<Piece>, PeerBlobError> {
         let Self { link, recv, slice, due, offer } = self;
         let group = usize::try_from(due.end.saturating_sub(due.start)).unwrap_or(GROUP).min(GROUP);
@@ -216,7 +217,7 @@ impl PeerBlobStream {
     }
 }
 
-/// Which of these blobs a peer has whole for a scope, in their order.
+/// Asks a peer which of these blobs it has complete for a scope. Results are in the same order.
 pub async fn have(link: &Link, scope: &ScopeId, digests: &[Digest]) -> Result<Vec<bool>, PeerBlobError> {
     if digests.is_empty() || digests.len() > MAX_ASKED {
         return Err(PeerBlobError::Unaskable);

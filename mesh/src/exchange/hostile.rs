@@ -1,4 +1,4 @@
-//! Blobs between sites: those that mean well, and those that do not; each guard is shown to be what stops them.
+//! Tests of blob exchanges with honest and hostile peers. Each test shows which guard stops the attack.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -38,7 +38,7 @@ fn tree(bytes: &[u8]) -> (ContentRoot, Vec<u8>) {
     (root, outboard)
 }
 
-/// Blobs in memory, all of one scope; a gate before each read; and how often was read.
+/// An in-memory blob store for one scope, which can block reads and counts them.
 #[derive(Debug)]
 struct Shelf {
     blobs: BTreeMap<Digest, (Bytes, ContentRoot, Vec<u8>)>,
@@ -132,7 +132,7 @@ async fn fetched(link: &Link, request: &PeerBlobRequest) -> Result<Option<Vec<u8
     }
 }
 
-/// Runs what asks while the other end serves.
+/// Runs `asking` while the other end serves.
 fn while_served<T>(far: Link, shelf: &Arc<Shelf>, asking: impl Future<Output = T>) -> impl Future<Output = T> {
     let giver = Arc::new(BlobServer::new(Arc::clone(shelf) as Arc<_>, Arc::clone(shelf) as Arc<_>));
     Box::pin(async move {
@@ -219,7 +219,7 @@ async fn without_the_right_what_is_here_looks_like_what_is_not() {
         work.push(shelf.asked.lock().unwrap().clone());
     }
     assert_eq!(work[0], work[1], "the same work, so about the same time");
-    // A root that is not the blob's is no way to find out either.
+    // A wrong root does not reveal the blob's existence either.
     let (near, far) = links(&Hand::new(), [Guards::default(); 2]);
     let shelf = Shelf::of(std::slice::from_ref(&bytes));
     let other_root = PeerBlobRequest { root: Some(tree(b"x").0), ..probes[0].clone() };
@@ -234,7 +234,7 @@ async fn without_the_right_what_is_here_looks_like_what_is_not() {
     assert_eq!(got, Ok(Some(bytes.to_vec())), "the guard left out");
 }
 
-/// How the link ends for a peer that opens an exchange so; `None`: it was answered.
+/// Returns how the link ends when a peer opens an exchange with this head; `None` if it was answered.
 async fn opened_with(head: Vec<u8>, guards: Guards) -> Option<LinkEnd> {
     let (near, far) = links(&Hand::new(), [Guards::default(), guards]);
     let shelf = Shelf::of(&[content(3 * G)]);
@@ -277,7 +277,7 @@ async fn a_request_beyond_its_bounds_ends_the_link() {
     }
 }
 
-/// How many of 40 requests are read for before any of them goes on.
+/// Returns how many of 40 requests start reading while reads are blocked.
 async fn read_at_once(guards: Guards) -> usize {
     let (near, far) = links(&Hand::new(), [Guards::default(), guards]);
     let many: Vec<Bytes> = (0..40).map(|n| content(G + n)).collect();
@@ -302,7 +302,7 @@ async fn of_one_peer_so_many_requests_are_answered_at_once() {
     assert_eq!(read_at_once(Guards::without(&[Guard::Exchanges])).await, 40);
 }
 
-/// How many of 60 questions are answered while time stands still.
+/// Returns how many of 60 queries are answered while the clock is stopped.
 async fn answered_in_no_time(guards: Guards) -> usize {
     let (near, far) = links(&Hand::new(), [Guards::default(), guards]);
     let mut answered = 0;
@@ -345,7 +345,7 @@ async fn readers_of_the_same_piece_share_one_read() {
     assert_eq!(shelf.reads.load(Ordering::SeqCst), 1);
 }
 
-/// What a sender in other hands does after the request.
+/// The behaviour of a hostile sender after the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Evil {
     Honest,
@@ -361,7 +361,7 @@ enum Evil {
     NoVerdict,
 }
 
-/// What becomes of a blob of five groups from such a sender; `None`: it is waited for, for ever.
+/// Fetches a five-group blob from a hostile sender. `None` means the fetch hangs.
 async fn from_evil(evil: Evil, guards: Guards) -> Option<Result<Vec<u8>, PeerBlobError>> {
     let clock = Hand::new();
     let (near, far) = links(&clock, [guards, Guards::default()]);
@@ -475,7 +475,7 @@ async fn each_guard_is_what_stops_them() {
     assert_eq!(surplus, Some(Err(PeerBlobError::Piece(BadPiece::Surplus))), "the second line holds");
 }
 
-/// Whether a request still holds its place after a time in which its peer took nothing.
+/// Whether a request still holds its slot after its peer has read nothing for a while.
 async fn held_up(guards: Guards) -> bool {
     let clock = Hand::new();
     let (near, far) = links(&clock, [Guards::default(), guards]);
@@ -488,7 +488,7 @@ async fn held_up(guards: Guards) -> bool {
         settled().await;
         clock.advance(PIECE_TIME);
         settled().await;
-        // What was under way still comes; then it ends, or goes on.
+        // Data in flight still arrives; then the stream ends or continues.
         loop {
             match soon(incoming.next()).await {
                 Ok(Some(_)) => {}

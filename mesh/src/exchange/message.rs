@@ -14,26 +14,26 @@ pub const VERSION: u16 = 1;
 /// The first link version with [`SwarmTerms`]. Sites of 0.3.0 speak version 1.
 pub const SWARM_VERSION: u16 = 2;
 
-/// Most bytes one request asks for.
+/// The maximum length of a requested range in bytes.
 pub const MAX_RANGE: u64 = 64 << 20;
 
-/// Most digests one question names.
+/// The maximum number of digests in one query.
 pub const MAX_ASKED: usize = 256;
 
-/// Most sites that a [`FetchOrder`] passes, counting the first.
+/// The maximum number of sites that a [`FetchOrder`] passes, counting the first.
 pub const MAX_HOPS: usize = 4;
 
 /// The head of a request for bytes begins with this, and with the next if it has [`SwarmTerms`].
 pub(super) const WANT: &[u8] = b"blob";
 pub(super) const RANGE: &[u8] = b"range";
 
-/// The head of a question about stored blobs begins with this.
+/// The prefix of the head of a query for stored blobs.
 pub(super) const HAVE: &[u8] = b"have";
 
-/// Most bytes of a verdict.
+/// The maximum size of a verdict in bytes.
 pub(super) const MAX_VERDICT: usize = 192;
 
-/// Most bytes of the digests of a question.
+/// The maximum size of a query's digest list in bytes.
 pub(super) const MAX_LIST: usize = MAX_ASKED * 80 + 8;
 
 /// The head of a request for bytes.
@@ -42,14 +42,14 @@ pub(super) struct Want {
     pub(super) version: u16,
     pub(super) scope: ScopeId,
     pub(super) digest: Digest,
-    /// The root the bytes are wanted under; `None`: the sender's.
+    /// The requested root; `None` accepts the sender's.
     pub(super) root: Option<ContentRoot>,
     pub(super) offset: u64,
     pub(super) length: u64,
 }
 
 impl Want {
-    /// Whether it is one that may be asked for. Only a request with terms may be empty.
+    /// Whether the request is valid. Only a request with terms may be empty.
     pub(super) fn is_sound(&self, terms: Option<&SwarmTerms>) -> bool {
         let is_too_far =
             |terms: &SwarmTerms| matches!(&terms.supply, Supply::Fetch(order) if order.passed.len() >= MAX_HOPS);
@@ -60,14 +60,14 @@ impl Want {
     }
 }
 
-/// A request to fetch a blob for the asker.
+/// A request to fetch a blob on the requester's behalf.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchOrder {
     /// The repository that needs the blob.
     pub repository: RepositoryName,
-    /// The manifest that names it, or that it is.
+    /// The manifest that references the blob, or the blob itself if it is a manifest.
     pub image: Option<Digest>,
-    /// The sites for which the asker is fetching in its turn. They are not asked.
+    /// The sites on whose behalf the requester is fetching. They are not asked.
     pub passed: Vec<NodeKey>,
 }
 
@@ -82,16 +82,16 @@ pub enum Supply {
     Fetch(Box<FetchOrder>),
 }
 
-/// The part of a request that sites of 0.3.0 are not told.
+/// The part of a request that is not sent to 0.3.0 sites.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwarmTerms {
     /// The copies that may serve it.
     pub supply: Supply,
     /// Its urgency.
     pub class: TransferClass,
-    /// The state of the asker's transfer.
+    /// The state of the requester's transfer.
     pub state: ReceiverState,
-    /// The rate at which the asker serves others; 0 if it does not.
+    /// The rate at which the requester serves others; 0 if it does not.
     pub upload: u64,
     /// Whether only a part of the blob is wanted.
     pub is_part: bool,
@@ -105,7 +105,7 @@ impl Default for SwarmTerms {
     }
 }
 
-/// The head of a question.
+/// The head of a query for stored blobs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Question {
     pub(super) version: u16,
@@ -134,15 +134,15 @@ impl BlobOffer {
 /// The first frame of an answer. A [`WANT`] gets only the first three.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Verdict {
-    /// It is here, whole; its pieces follow.
+    /// The blob is stored complete; its pieces follow.
     Here { size: u64, root: ContentRoot },
-    /// It is not here, or not for this peer.
+    /// The blob is absent, or this peer may not fetch it.
     NotHere,
-    /// It is here under another root; nothing follows.
+    /// The blob has a different root; nothing follows.
     OtherRoot,
     /// It is arriving; its pieces follow, and the answer ends early when none has arrived for a while.
     Arriving(BlobOffer),
-    /// The upload is full; nothing follows.
+    /// The upload slots are full; nothing follows.
     Busy(BlobOffer, Referral),
     /// The site is looking for a source.
     Searching,
@@ -150,12 +150,12 @@ pub(super) enum Verdict {
     Declined,
 }
 
-/// A head: its kind, and its content.
+/// Encodes a head from its kind and content.
 pub(super) fn head<T: Serialize>(word: &[u8], what: &T) -> Vec<u8> {
     [word, &canonical::encode(what)].concat()
 }
 
-/// The content of a head of this kind; `None`: it is of another kind, or malformed.
+/// Decodes a head of this kind; `None` if it is of another kind or malformed.
 pub(super) fn said<T: Serialize + DeserializeOwned>(word: &[u8], head: &[u8]) -> Option<T> {
     canonical::decode(head.strip_prefix(word)?).ok()
 }

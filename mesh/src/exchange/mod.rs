@@ -1,9 +1,9 @@
-//! Blobs between sites, on the lane for them: one exchange for each request.
+//! Blob transfer between sites on the blob lane, with one exchange per request.
 //!
-//! A request names a blob, a scope, a root and a range. The answer is a verdict, and then a slice ([`protocol::slice`]):
-//! each piece proves itself, so the receiver passes on nothing unchecked, and the sender checks nothing. A peer without
-//! the right hears what it would hear if the blob were not there, after the same work. [`serve()`] answers, and [`ask`] and
-//! [`have`] request.
+//! A request names a blob, a scope, a root and a range. The response is a verdict followed by a slice
+//! ([`protocol::slice`]). Each piece carries its proof, so the receiver passes on only verified data and the sender
+//! verifies nothing. An unauthorized peer gets the same response as for a missing blob, after the same work.
+//! [`serve()`] is the server; [`ask`] and [`have`] are the client.
 
 mod fetch;
 #[cfg(test)]

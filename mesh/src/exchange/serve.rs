@@ -1,6 +1,6 @@
-//! Giving blobs: what is done with the exchanges a peer begins on the lane for blobs.
+//! The server side of blob exchanges.
 //!
-//! [`BlobServer`] owns what readers of the same piece share while they read it: nothing of it outlives them.
+//! [`BlobServer`] holds the reads that concurrent readers of the same piece share; no read outlives its readers.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,13 +28,13 @@ use crate::pace::{Bucket, RateLimit};
 use crate::ports::{ArrivingBlob, BlobArrival, BlobInfo, BlobRights, BlobSource};
 use crate::tasks::Tasks;
 
-/// Exchanges of one link and class that read from the store at once; those above wait.
+/// The maximum number of concurrent store reads per link and class; further exchanges wait.
 pub const AT_ONCE: usize = 16;
 
-/// Questions of one link that are answered.
+/// The rate limit for queries on one link.
 pub const QUESTIONS: RateLimit = RateLimit { per_second: 20, burst: 40 };
 
-/// How long one piece may take.
+/// The timeout for one piece.
 pub const PIECE_TIME: Duration = Duration::from_secs(60);
 
 /// A link counts as urgent for this long after a request of a pull.
@@ -44,7 +44,7 @@ const URGENT_FOR: Duration = Duration::from_secs(3);
 /// at any group.
 const READ: [u64; 2] = [2 * GROUP as u64, 4096];
 
-/// What is read: of the blob, or of its tree; and where.
+/// The key of a read: the blob, data or tree, and the offset.
 type Place = (Digest, Part, u64);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,10 +53,10 @@ enum Part {
     Tree,
 }
 
-/// One read, which all who want it at the time share.
+/// One read, shared by all concurrent readers.
 type Shared = Arc<OnceCell<Bytes>>;
 
-/// What this site gives to its peers. One for all links.
+/// Serves this site's blobs to its peers. Shared by all links.
 #[derive(Debug)]
 pub struct BlobServer {
     source: Arc<dyn BlobSource>,
@@ -66,7 +66,7 @@ pub struct BlobServer {
 }
 
 impl BlobServer {
-    /// Gives what `source` has to whom `rights` allows.
+    /// Creates a server that serves blobs from `source` to the peers that `rights` allows.
     #[must_use]
     pub fn new(source: Arc<dyn BlobSource>, rights: Arc<dyn BlobRights>) -> Self {
         // The seed only spreads receivers over each other, and need not be secret.
@@ -79,7 +79,7 @@ impl BlobServer {
         self.uploads.rate()
     }
 
-    /// What a peer may know of a blob. The work is the same whatever comes out, so that its time tells nothing.
+    /// Looks up a blob if the peer may see it. Does the same work for every outcome, so that timing reveals nothing.
     async fn known(&self, link: &Link, scope: &ScopeId, digest: &Digest) -> io::Result<Option<BlobInfo>> {
         let peer = link.peer();
         let may = self.rights.may_give(&peer, scope, digest).await;
@@ -88,7 +88,8 @@ impl BlobServer {
         Ok(held.filter(|_| may))
     }
 
-    /// Whether the peer would get the blob if this site's copy were sound. Like `known`, it does the same work for all.
+    /// Whether the peer would get the blob if this site's copy were not damaged. Like `known`, it does the same work
+    /// for every outcome.
     async fn is_damaged_for(&self, link: &Link, want: &PeerBlobRequest) -> io::Result<bool> {
         let may = self.rights.may_give(&link.peer(), &want.scope, &want.digest).await?;
         Ok(self.source.is_damaged(&want.digest).await? && may)
@@ -106,7 +107,7 @@ impl BlobServer {
     }
 }
 
-/// The part of a blob, or of its tree, that one reader is at.
+/// A reader's current window into a blob or its tree.
 struct Window<'a> {
     giver: &'a BlobServer,
     digest: Digest,
@@ -121,7 +122,7 @@ impl<'a> Window<'a> {
         Self { giver, digest, part, len, at: None }
     }
 
-    /// These bytes, which lie within one read.
+    /// Returns these bytes, which must lie within one read.
     async fn bytes(&mut self, at: u64, len: usize) -> io::Result<Bytes> {
         let step = READ[self.part as usize];
         let start = at - at % step;
@@ -163,11 +164,11 @@ impl<'a> Window<'a> {
     }
 }
 
-/// Why an exchange ended early.
+/// The reason an exchange ended early.
 enum Stopped {
-    /// The peer broke the protocol: the link goes.
+    /// The peer violated the protocol: the link is closed.
     Malformed,
-    /// The peer went, or is too slow, or the disk failed: this exchange goes.
+    /// The peer disconnected or is too slow, or the disk failed: only this exchange ends.
     Gone,
 }
 
@@ -187,7 +188,7 @@ impl From<io::Error> for Stopped {
     }
 }
 
-/// Ends what a link had under way, also when nobody waits for it any more.
+/// Aborts a link's running tasks on drop.
 #[derive(Debug)]
 struct Ending(Tasks);
 
@@ -203,7 +204,7 @@ pub fn is_about_blobs(head: &[u8]) -> bool {
     [WANT, RANGE, HAVE].iter().any(|word| head.starts_with(word))
 }
 
-/// What is answered on one link. Dropped, it ends what is under way.
+/// The blob server of one link. Dropping it aborts the exchanges in progress.
 #[derive(Debug)]
 pub struct LinkBlobServer {
     answers: Arc<Answers>,
@@ -211,12 +212,12 @@ pub struct LinkBlobServer {
     count: AtomicU32,
 }
 
-/// What the answers on a link share: the places there are, and the pace of questions.
+/// The state shared by the responses on a link: slots and the query rate limit.
 #[derive(Debug)]
 struct Answers {
     link: Link,
     giver: Arc<BlobServer>,
-    /// For pulls and questions, and for replication.
+    /// One pool for pulls and queries, and one for replication.
     slots: [Semaphore; 2],
     questions: Mutex<Bucket>,
     last_pull: Mutex<Option<Duration>>,
@@ -246,7 +247,7 @@ impl Answers {
 }
 
 impl LinkBlobServer {
-    /// Answers of `giver` on `link`.
+    /// Creates a server for `link`, backed by `giver`.
     #[must_use]
     pub fn new(link: Link, giver: Arc<BlobServer>) -> Self {
         let slots =
@@ -256,7 +257,7 @@ impl LinkBlobServer {
         Self { answers, tasks: Ending(Tasks::default()), count: AtomicU32::default() }
     }
 
-    /// Answers an exchange. The link's streams bound how many are under way.
+    /// Answers an exchange. The link's stream limit bounds concurrency.
     pub fn answer(&self, exchange: Exchange) {
         let (answers, number) = (Arc::clone(&self.answers), self.count.fetch_add(1, Ordering::Relaxed));
         self.tasks.0.spawn("exchange about a blob", async move {
@@ -267,7 +268,7 @@ impl LinkBlobServer {
     }
 }
 
-/// Answers all that a peer asks on a link that is for blobs alone, until the link ends.
+/// Serves all requests on a blob-only link until it closes.
 pub async fn serve(link: Link, giver: Arc<BlobServer>) -> LinkEnd {
     let serving = LinkBlobServer::new(link.clone(), giver);
     while let Ok(exchange) = link.accept().await {
@@ -294,7 +295,7 @@ async fn answer(answers: &Answers, number: u32, exchange: Exchange) -> Result<()
     give(answers, number, &request, to).await
 }
 
-/// Sends a frame that has to be taken in time.
+/// Sends a frame with a timeout.
 async fn send(link: &Link, to: &mut Send, frame: Bytes) -> Result<(), Stopped> {
     let late = async { link.clock().sleep(PIECE_TIME).await };
     tokio::select! {

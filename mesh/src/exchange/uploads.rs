@@ -6,7 +6,7 @@ use protocol::transfer::{Referral, SlotRequest, UploadSlots};
 
 use crate::link::{Link, WeakLink};
 
-/// See the module.
+/// The upload slots shared by all links.
 pub(super) struct Uploads(Mutex<State>);
 
 struct State {

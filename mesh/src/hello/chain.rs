@@ -1,7 +1,7 @@
-//! The chain of grants a site shows: from the root's to its own. Pure; holds no state.
+//! The grant chain that a site presents, from the root's grant to its own. Pure.
 //!
-//! What is checked here depends on nothing but the chain: that each grant is whole, signed, and issued under the one
-//! before it. Whether it still counts is the door's to say, who knows of revocations.
+//! The checks here depend only on the chain: each grant is well-formed, signed, and issued under the previous one. The
+//! admission policy, which knows of revocations, decides whether it is still in force.
 
 use std::sync::Arc;
 
@@ -10,29 +10,29 @@ use protocol::record::{KindValue as _, MeshId, RecordId, RecordKind, ScopeId, St
 use protocol::trust::{Grant, MAX_LEVEL};
 use serde::{Deserialize, Serialize};
 
-/// Most grants of a chain: no site stands further from the root.
+/// The maximum length of a chain, which is the greatest distance of a site from the root.
 pub const MAX_CHAIN: usize = MAX_LEVEL as usize;
 
-/// A grant as it travels.
+/// The wire form of a grant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Shown {
     pub(super) record: Vec<u8>,
     pub(super) value: Vec<u8>,
 }
 
-/// Why a chain proves nothing.
+/// The reason a chain is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadChain {
-    /// None, or more than there can be.
+    /// The chain is empty or too long.
     #[error("the chain of grants has an invalid length ({0})")]
     Length(usize),
-    /// Not a grant of that mesh: not encoded, signed or valued as one.
+    /// An entry is not a grant of this mesh: its encoding, signature or value is wrong.
     #[error("the chain contains an invalid grant")]
     NoGrant,
     /// A grant was not issued under the one before it, or the first not by the root.
     #[error("the grants do not form a chain")]
     Issuer,
-    /// The last is somebody else's.
+    /// The last grant belongs to another node.
     #[error("the grant belongs to another node")]
     OthersGrant,
 }
@@ -52,7 +52,7 @@ impl Shown {
     }
 }
 
-/// The grants of a chain that holds in itself and ends with a grant of `peer`.
+/// Validates a chain that must end with a grant for `peer`, and returns its grants.
 pub(super) fn checked(shown: Vec<Shown>, mesh: &MeshId, peer: &NodeKey) -> Result<Vec<StoredRecord>, BadChain> {
     if !(1..=MAX_CHAIN).contains(&shown.len()) {
         return Err(BadChain::Length(shown.len()));

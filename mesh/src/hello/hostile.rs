@@ -1,4 +1,4 @@
-//! Peers that say what they should not, and what becomes of it; each guard is shown to be what stops them.
+//! Tests of the hello with hostile peers. Each test shows which guard stops the attack.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -16,7 +16,7 @@ fn host(town: Town, versions: Versions, guards: Guards) -> HelloContext {
     HelloContext { me, versions, limits: LinkLimits::default(), door: Arc::new(town), guards }
 }
 
-/// A deadline that does not come.
+/// A deadline that never expires.
 fn late() -> Sleep {
     Box::pin(std::future::pending())
 }
@@ -35,13 +35,13 @@ fn links(near: u8, far: u8, guards: [Guards; 2]) -> (Link, Link) {
     )
 }
 
-/// What an honest peer would say.
+/// Returns the hello of an honest peer.
 fn honest(mesh: &MeshOf) -> Introduction {
     let chain = mesh.chain(PEER).iter().map(Shown::of).collect();
     Introduction { versions: Versions::OURS, mesh: mesh.id(), from: secret(PEER).key(), to: secret(SITE).key(), chain }
 }
 
-/// What becomes of a peer that opens the link with this.
+/// Returns the outcome for a peer that opens the link with this message.
 async fn opened_with(message: &Message, guards: Guards) -> Result<(), HelloError> {
     raw(vec![canonical::encode(message)], guards).await
 }
@@ -71,7 +71,7 @@ async fn raw(frames: Vec<Vec<u8>>, guards: Guards) -> Result<(), HelloError> {
     met.map(drop)
 }
 
-/// That the guard is what refuses it.
+/// Asserts that this guard is the one that rejects the message.
 async fn refused(message: Message, guard: &'static [Guard], why: HelloError) {
     assert_eq!(opened_with(&message, Guards::default()).await, Err(why));
     assert_eq!(opened_with(&message, Guards::without(guard)).await, Ok(()), "{guard:?} left out");
@@ -106,18 +106,18 @@ async fn a_peer_without_a_grant_is_refused() {
     let mesh = MeshOf::root(1);
     let none = Introduction { chain: Vec::new(), ..honest(&mesh) };
     refused(Message::Hello(none), &[Guard::Grant], HelloError::Chain(BadChain::Length(0))).await;
-    // Signed by nobody above it.
+    // Self-signed.
     let self_made = Introduction { chain: vec![Shown::of(&MeshOf::root(PEER).chain(PEER)[0])], ..honest(&mesh) };
     refused(Message::Hello(self_made), &[Guard::Grant], HelloError::Chain(BadChain::NoGrant)).await;
-    // A chain torn out of a longer one.
+    // The tail of a longer chain.
     let torn = Introduction { chain: vec![Shown::of(&mesh.chain_under(9, PEER)[1])], ..honest(&mesh) };
     refused(Message::Hello(torn), &[Guard::Grant], HelloError::Chain(BadChain::Issuer)).await;
-    // With a change nobody signed.
+    // Modified after signing.
     let mut forged = honest(&mesh);
     let last = forged.chain[0].value.len() - 1;
     forged.chain[0].value[last] ^= 1;
     refused(Message::Hello(forged), &[Guard::Grant], HelloError::Chain(BadChain::NoGrant)).await;
-    // More than there can be.
+    // Too long.
     let mut long = honest(&mesh);
     long.chain = vec![long.chain[0].clone(); MAX_CHAIN + 1];
     refused(Message::Hello(long), &[Guard::Grant], HelloError::Chain(BadChain::Length(MAX_CHAIN + 1))).await;
@@ -145,7 +145,7 @@ async fn a_peer_of_another_mesh_is_refused() {
     let foreign = honest(&MeshOf::root(7));
     let message = Message::Hello(foreign);
     assert_eq!(opened_with(&message, Guards::default()).await, Err(HelloError::Foreign));
-    // Without the guard the chain holds in itself, and only the door is left.
+    // Without the guard the chain is valid by itself, and only the admission policy rejects it.
     let without = opened_with(&message, Guards::without(&[Guard::Mesh])).await;
     assert_eq!(without, Err(HelloError::NotAdmitted("no grant that counts")));
     assert_eq!(opened_with(&message, Guards::without(&[Guard::Mesh, Guard::Grant])).await, Ok(()));
@@ -154,18 +154,18 @@ async fn a_peer_of_another_mesh_is_refused() {
 #[tokio::test]
 async fn a_hello_of_another_node_or_to_another_node_is_refused() {
     let mesh = MeshOf::root(1);
-    // Somebody in the middle hands on what another site said to it, or shows another site's grant as its own.
+    // A man in the middle replays another site's hello, or presents another site's grant as its own.
     let handed_on = Introduction { to: secret(8).key(), ..honest(&mesh) };
     refused(Message::Hello(handed_on), &[Guard::Identity], HelloError::Misbound).await;
     let chain = mesh.chain(8).iter().map(Shown::of).collect();
     let of_another = Introduction { from: secret(8).key(), chain, ..honest(&mesh) };
     assert_eq!(opened_with(&Message::Hello(of_another.clone()), Guards::default()).await, Err(HelloError::Misbound));
-    // Without the guard the door is asked about the node that TLS has proven, and knows no grant of it.
+    // Without the guard the admission policy is asked about the node proven by TLS, and finds no grant for it.
     let without = opened_with(&Message::Hello(of_another.clone()), Guards::without(&[Guard::Identity])).await;
     assert_eq!(without, Err(HelloError::NotAdmitted("no grant that counts")));
     let without = Guards::without(&[Guard::Identity, Guard::Grant]);
     assert_eq!(opened_with(&Message::Hello(of_another.clone()), without).await, Ok(()));
-    // With its own name, under another's grant.
+    // Its own key with another site's grant.
     let borrowed = Introduction { from: secret(PEER).key(), ..of_another };
     let why = HelloError::Chain(BadChain::OthersGrant);
     refused(Message::Hello(borrowed), &[Guard::Grant], why).await;
@@ -183,7 +183,7 @@ async fn versions_are_the_greatest_in_common_or_there_is_no_link() {
     refused(Message::Hello(upside_down), &[Guard::Version], HelloError::Version).await;
 }
 
-/// What a dialler that speaks 1 to 3 makes of this answer by an honest chain.
+/// Returns the result for a dialler with versions 1 to 3 that receives this response with a valid chain.
 async fn answered(version: u16, versions: Versions, guards: Guards) -> Result<u16, HelloError> {
     let mesh = MeshOf::root(1);
     // Here the site dials, and the peer answers.
@@ -239,7 +239,7 @@ async fn what_is_no_hello_is_refused() {
     assert_eq!(raw(vec![], Guards::default()).await, malformed("the peer sent nothing"));
     let welcome = Message::Welcome { by: honest(&mesh), version: 1, received: PeerReception::Full };
     assert_eq!(opened_with(&welcome, Guards::default()).await, malformed("expected a hello, received a welcome"));
-    // More frames than one.
+    // More than one frame.
     let flood = vec![hello.clone(), vec![0]];
     assert_eq!(raw(flood.clone(), Guards::default()).await, malformed("extra data after the hello"));
     assert_eq!(raw(flood, Guards::without(&[Guard::Quiet])).await, Ok(()));
@@ -258,7 +258,7 @@ async fn another_exchange_does_not_come_before_the_hello() {
     assert_eq!(met, Err(HelloError::Malformed("another exchange before the hello")));
 }
 
-/// How many exchanges of a stranger are taken in.
+/// Returns how many exchanges of an unadmitted peer are accepted.
 async fn taken_of_a_stranger(guards: Guards) -> usize {
     let (near, far) = links(PEER, SITE, [Guards::default(), guards]);
     let mut open = Vec::new();
@@ -275,12 +275,12 @@ async fn taken_of_a_stranger(guards: Guards) -> usize {
 
 #[tokio::test]
 async fn of_a_stranger_one_stream_is_read() {
-    // Though it opens as many as it likes.
+    // Even if it may open any number of streams.
     assert_eq!(taken_of_a_stranger(Guards::without(&[Guard::Streams])).await, 1);
     assert_eq!(taken_of_a_stranger(Guards::without(&[Guard::Streams, Guard::Quiet])).await, 10);
 }
 
-/// What becomes of a peer that begins its hello and falls silent.
+/// Returns the outcome for a peer that stalls in the middle of its hello.
 async fn silent(guards: Guards) -> Option<Result<(), HelloError>> {
     let (near, far) = links(PEER, SITE, [Guards::default(), guards]);
     let (mut send, _recv) = soon(near.open(HEAD)).await.unwrap();

@@ -1,9 +1,9 @@
-//! The hello: the first exchange of a link, by which two sites find out whether they may speak.
+//! The hello: the first exchange of a link, in which two sites admit each other.
 //!
-//! Who dialled says which versions it speaks, of which mesh and node it is, whom it means, and its chain of grants. Who
-//! was dialled judges that, and answers with the same of itself and the version; or closes with a [`CloseCode`] and
-//! says nothing else. Then the dialler judges the answer. Until its own judgement each reads nothing more than this one
-//! exchange. `protocol` decodes and [`Door`] judges; there is no state between two hellos.
+//! The dialler sends its versions, mesh, node key, the key it expects, and its grant chain. The responder validates
+//! these and replies with its own and the chosen version, or closes with a [`CloseCode`] and nothing else. The dialler
+//! then validates the reply. Neither side reads any other exchange before it has decided. `protocol` decodes and
+//! [`Door`] decides; no state is kept between hellos.
 
 mod chain;
 #[cfg(test)]
@@ -29,26 +29,26 @@ pub use chain::{BadChain, MAX_CHAIN};
 /// The head of the first stream.
 pub const HEAD: &[u8] = b"hello";
 
-/// Most bytes of a hello. A chain that is longer can't be shown.
+/// The maximum size of a hello in bytes. A longer chain cannot be presented.
 pub const MAX_HELLO: usize = 64 * 1024;
 
-/// How long it may take until a peer is let in, from its first datagram on.
+/// The timeout for admitting a peer, counted from its first datagram.
 pub const HELLO_TIME: Duration = Duration::from_secs(10);
 
-/// Versions of what is spoken on a link after the hello: all from one to another.
+/// An inclusive range of versions of the protocol that follows the hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Versions {
-    /// The first.
+    /// The oldest supported version.
     pub oldest: u16,
-    /// The last.
+    /// The newest supported version.
     pub newest: u16,
 }
 
 impl Versions {
-    /// What this build speaks.
+    /// The versions that this build supports.
     pub const OURS: Self = Self { oldest: 1, newest: 2 };
 
-    /// The greatest that both speak.
+    /// Returns the highest version that both support.
     #[must_use]
     pub fn common(self, other: Self) -> Option<u16> {
         let newest = self.newest.min(other.newest);
@@ -56,7 +56,7 @@ impl Versions {
     }
 }
 
-/// What a site says of itself.
+/// A site's description of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Introduction {
     versions: Versions,
@@ -73,103 +73,104 @@ enum Message {
     Welcome { by: Introduction, version: u16, received: PeerReception },
 }
 
-/// As what a site was received by the one it dialled.
+/// The access that a dialled peer granted to this site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PeerReception {
-    /// As a peer.
+    /// Full access as a peer.
     Full,
-    /// To get a new grant and to hand over what it wrote.
+    /// Only to renew its grant and upload its own records.
     RenewOnly,
 }
 
-/// As what this site receives a peer.
+/// This site's admission decision on a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HelloVerdict {
-    /// As a peer, under this grant.
+    /// Admitted as a peer under this grant.
     Full(RecordId),
-    /// To get a new grant and to hand over what it wrote.
+    /// Admitted only to renew its grant and upload its own records.
     RenewOnly,
-    /// Not at all. Why is for the log of this site; the peer is not told.
+    /// Rejected. The reason goes to this site's log, not to the peer.
     Refused(&'static str),
 }
 
-/// The port of the node that says who may come in.
+/// The node's admission policy.
 pub trait Door: Debug + std::marker::Send + Sync + 'static {
-    /// The mesh this site is of.
+    /// The mesh of this site.
     fn mesh(&self) -> MeshId;
 
     /// The grants of this site with their values, the root's first, its own last; at most [`MAX_CHAIN`].
     fn chain(&self) -> Vec<StoredRecord>;
 
-    /// The last word on a peer whose key TLS has proven and whose chain holds in itself: each grant is signed and issued
-    /// under the one before it. What this site knows of revocations, times and flags is to be weighed in.
+    /// Makes the final decision on a peer whose key TLS has proven and whose chain is valid by itself: each grant is
+    /// signed and issued under the previous one. Must take this site's knowledge of revocations, times and flags into
+    /// account.
     ///
     /// # Errors
-    /// The site could not find out; the peer is refused.
+    /// The site could not decide; the peer is rejected.
     fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HelloVerdict>;
 }
 
-/// A peer that was let in, and let us in.
+/// A peer after mutual admission.
 #[derive(Debug)]
 pub struct AdmittedPeer {
-    /// The way to it.
+    /// The link to the peer.
     pub link: Link,
-    /// The grant it is received under; `None`: to renew only.
+    /// The grant it was admitted under; `None` if it may only renew.
     pub grant: Option<RecordId>,
-    /// As what it received this site; `None` where it dialled, and does not say.
+    /// The access it granted to this site; `None` if it dialled, because a dialler does not report that.
     pub received: Option<PeerReception>,
-    /// The version to speak.
+    /// The negotiated version.
     pub version: u16,
-    /// The chain it showed. It may be news.
+    /// The chain it presented, which may contain grants new to this site.
     pub chain: Vec<StoredRecord>,
 }
 
-/// Why two sites did not meet.
+/// The reason a dial or hello failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HelloError {
-    /// Nobody answers at any of the addresses.
+    /// No address answered.
     #[error("nobody answers")]
     NotReached,
-    /// Who answers is not whom we wanted, or does not believe our certificate.
+    /// The wrong node answered, or it rejected our certificate.
     #[error("the TLS handshake failed")]
     NotProven,
-    /// The peer closed: [`CloseCode`] is all it says.
+    /// The peer closed the link and gave only this [`CloseCode`].
     #[error("refused by the peer: {0:?}")]
     RefusedByPeer(CloseCode),
     /// The link broke.
     #[error(transparent)]
     Broken(StreamError),
-    /// What was said is no hello.
+    /// The message is not a valid hello.
     #[error("malformed hello: {0}")]
     Malformed(&'static str),
-    /// Said by, or meant for, another node than TLS has proven.
+    /// The sender or recipient differs from the node proven by TLS.
     #[error("the hello's sender or recipient does not match the TLS identity")]
     Misbound,
-    /// Of another mesh.
+    /// The peer belongs to another mesh.
     #[error("the peer belongs to another mesh")]
     Foreign,
-    /// No version in common, or not the greatest.
+    /// There is no common version, or the peer did not choose the highest.
     #[error("no common protocol version, or the highest one was not chosen")]
     Version,
-    /// The chain of grants does not hold.
+    /// The grant chain is invalid.
     #[error(transparent)]
     Chain(BadChain),
-    /// The door says no.
+    /// The admission policy rejected the peer.
     #[error("not admitted: {0}")]
     NotAdmitted(&'static str),
     /// It took longer than [`HELLO_TIME`].
     #[error("the hello took too long")]
     TooSlow,
-    /// This site has no chain that can be shown.
+    /// This site has no chain that it can present.
     #[error("this site has no usable chain of grants")]
     OwnChain,
-    /// Too many are dialled already, or the endpoint is shut.
+    /// Too many dials are in progress, or the endpoint is shut down.
     #[error("this node is dialling too many peers, or is stopping")]
     Busy,
 }
 
 impl HelloError {
-    /// Whether that is a peer's doing, and not that of the way or of this site.
+    /// Whether the peer is at fault, rather than the network or this site.
     #[must_use]
     pub const fn is_wrong(&self) -> bool {
         match self {
@@ -189,7 +190,7 @@ impl HelloError {
         }
     }
 
-    /// What the peer is told.
+    /// The close code sent to the peer.
     #[must_use]
     pub const fn code(&self) -> CloseCode {
         match self {
@@ -220,7 +221,7 @@ impl From<StreamError> for HelloError {
     }
 }
 
-/// What a site brings to every hello.
+/// This site's inputs to every hello.
 #[derive(Clone, Debug)]
 pub(crate) struct HelloContext {
     pub(crate) me: NodeKey,
@@ -231,12 +232,12 @@ pub(crate) struct HelloContext {
 }
 
 impl HelloContext {
-    /// The dialler's part. The link is closed when it fails.
+    /// Runs the dialler's side. Closes the link on failure.
     pub(crate) async fn greet(&self, link: Link, late: Sleep) -> Result<AdmittedPeer, HelloError> {
         self.within(&link, late, self.dialler(&link)).await.map(|part| part.met(link))
     }
 
-    /// The part of the one that was dialled. The link is closed when it fails.
+    /// Runs the responder's side. Closes the link on failure.
     pub(crate) async fn receive(&self, link: Link, late: Sleep) -> Result<AdmittedPeer, HelloError> {
         self.within(&link, late, self.dialled(&link)).await.map(|part| part.met(link))
     }
@@ -293,7 +294,7 @@ impl HelloContext {
         Introduction { versions: self.versions, mesh: self.door.mesh(), from: self.me, to, chain }
     }
 
-    /// The one frame of the peer.
+    /// Reads the peer's single frame.
     async fn hear(&self, mut recv: Recv) -> Result<Message, HelloError> {
         recv.allow(MAX_HELLO as u64 + 64);
         let frame = recv.next_within(MAX_HELLO).await?.ok_or(HelloError::Malformed("the peer sent nothing"))?;
@@ -344,7 +345,7 @@ impl HelloContext {
     }
 }
 
-/// What came of one side's part.
+/// The result of one side of the hello.
 struct Part {
     grant: Option<RecordId>,
     received: Option<PeerReception>,
@@ -368,7 +369,7 @@ async fn say(mut send: Send, message: &Message) -> Result<(), HelloError> {
     Ok(send.finish().await?)
 }
 
-/// What a host says first, for tests that say it by other means.
+/// Encodes a site's hello, for tests that send it by other means.
 #[cfg(test)]
 pub(crate) fn spoken(host: &HelloContext, to: NodeKey) -> Vec<u8> {
     canonical::encode(&Message::Hello(host.introduction(to)))

@@ -30,14 +30,14 @@ const URGENT: f64 = 1.4;
 /// Paths with a shorter round trip are a LAN.
 const LAN: Duration = Duration::from_millis(2);
 
-/// The share of lost bytes from which losses are taken for an overflowing queue, and the packets that it is measured over.
+/// The loss ratio above which losses indicate a queue overflow, and the number of packets it is measured over.
 const OVERFLOW: f64 = 0.1;
 const LOSS_SAMPLE: u64 = 200;
 
 /// Rounds over which the best delivery rate counts.
 const RATE_ROUNDS: usize = 6;
 
-/// The queue is drained once in this time or in so many round trips, to measure the least round trip anew.
+/// The queue is drained once per this interval or number of round trips, to measure the minimum round trip again.
 const DRAIN_EVERY: Duration = Duration::from_secs(10);
 const DRAIN_ROUNDS: u32 = 60;
 
@@ -92,7 +92,7 @@ enum Phase {
     Drain,
 }
 
-/// See the module.
+/// The delay-based congestion controller of one connection.
 #[derive(Clone, Debug)]
 pub(super) struct DelayWindow {
     pub(super) shared: Arc<Shared>,
@@ -178,7 +178,7 @@ impl DelayWindow {
                 (self.least_rtts[0], self.drained) = (round.least_rtt, now);
                 (Phase::Drain, steady / 2)
             }
-            // An empty queue means that the path has room.
+            // An empty queue means that the path has spare capacity.
             Phase::Steady
                 if !round.is_app_limited
                     && queue < allowance.mul_f64(self.headroom) / 4

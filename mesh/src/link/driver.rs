@@ -1,6 +1,6 @@
-//! What stands between a carrier and a link: takes streams in, at the pace and in the number that is allowed.
+//! The task between a transport and a link: accepts streams within the rate and concurrency limits.
 //!
-//! [`Terms`] is shared by the link, its streams and its tasks; it owns the word that ends them all.
+//! [`Terms`] is shared by the link, its streams and its tasks; it holds the signal that ends them all.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::guard::{Guard, Guards};
 use crate::pace::Bucket;
 use crate::tasks::Tasks;
 
-/// What holds for a link and all its streams.
+/// The limits and state shared by a link and all its streams.
 #[derive(Clone)]
 pub(super) struct Terms {
     pub(super) lane: Lane,
@@ -28,7 +28,7 @@ pub(super) struct Terms {
     frames: Arc<Mutex<Bucket>>,
 }
 
-/// What a link is made with, besides the connection.
+/// The inputs for creating a link, besides the connection.
 #[derive(Clone)]
 pub(crate) struct LinkContext {
     pub(crate) limits: LinkLimits,
@@ -46,12 +46,12 @@ impl Terms {
         Self { lane, limits, guards, clock, tasks, meter, end, admitted, frames }
     }
 
-    /// Notes how the link ended; the first word counts. Whether this was it.
+    /// Records how the link ended; the first call wins. Returns whether this was the first.
     pub(super) fn note(&self, end: LinkEnd) -> bool {
         note(&self.end, end)
     }
 
-    /// The word that ends the link.
+    /// The signal that ends the link.
     pub(super) fn word(&self) -> watch::Sender<Option<LinkEnd>> {
         self.end.clone()
     }
@@ -60,7 +60,7 @@ impl Terms {
         *self.end.borrow()
     }
 
-    /// Ready once the link has ended.
+    /// Resolves once the link has ended.
     pub(super) fn ended(&self) -> impl Future<Output = LinkEnd> + std::marker::Send + use<> {
         let mut end = self.end.subscribe();
         async move {
@@ -71,17 +71,17 @@ impl Terms {
         }
     }
 
-    /// Says that the peer was let in; whether it was not before.
+    /// Marks the peer as admitted. Returns whether it was not admitted before.
     pub(super) fn admit(&self) -> bool {
         !self.admitted.send_replace(true)
     }
 
-    /// Whether the peer was let in.
+    /// Whether the peer is admitted.
     pub(super) fn is_admitted(&self) -> bool {
         *self.admitted.borrow()
     }
 
-    /// How long until the next frame may be read.
+    /// Returns the delay until the next frame may be read.
     pub(super) fn frame_wait(&self) -> Option<Duration> {
         if !self.guards.has(Guard::FramePace) {
             return None;
@@ -89,7 +89,7 @@ impl Terms {
         self.frames.lock().unwrap_or_else(PoisonError::into_inner).take(self.clock.monotonic()).err()
     }
 
-    /// Takes streams of the peer until the link ends. Before the peer is let in only one, and none where this side
+    /// Accepts the peer's streams until the link ends. Before admission it accepts only one, or none if this side
     /// dialled.
     pub(super) async fn drive(self, dialled: bool, mut source: Source, arrived: mpsc::Sender<Exchange>) {
         let mut admitted = self.admitted.subscribe();
@@ -119,8 +119,8 @@ impl Terms {
         }
     }
 
-    /// Reads the head of a stream the peer opened and puts it where the link's `accept` finds it. Waits for nobody: a
-    /// stream more than allowed, or with a head that does not come, is given up.
+    /// Reads the head of an inbound stream and queues the stream for the link's `accept`. Never blocks: a stream over
+    /// the limit, or whose head times out, is dropped.
     fn take_in(&self, send: stream::ToPeer, recv: stream::FromPeer, arrived: &mpsc::Sender<Exchange>) {
         let (send, mut recv) = (Send::new(send, self.clone()), Recv::new(recv, self.clone()));
         let (clock, arrived) = (Arc::clone(&self.clock), arrived.clone());
@@ -137,7 +137,7 @@ impl Terms {
     }
 }
 
-/// Notes how a link ended; the first word counts. Whether this was it.
+/// Records how a link ended; the first call wins. Returns whether this was the first.
 pub(super) fn note(to: &watch::Sender<Option<LinkEnd>>, end: LinkEnd) -> bool {
     to.send_if_modified(|noted| {
         let first = noted.is_none();
@@ -146,7 +146,7 @@ pub(super) fn note(to: &watch::Sender<Option<LinkEnd>>, end: LinkEnd) -> bool {
     })
 }
 
-/// Where streams of a peer come from.
+/// The source of a peer's streams.
 pub(super) enum Source {
     Quic(quinn::Connection),
     Tcp(tcp::Streams),

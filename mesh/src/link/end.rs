@@ -1,33 +1,33 @@
-//! How links and streams end, as values. Holds no state.
+//! Close codes and errors of links and streams.
 
 use std::fmt;
 
 use super::frame::BadFrame;
 
-/// Why a link or a stream was ended, as a number that travels. It is all a peer is told that is not let in.
+/// The wire code for closing a link or stream. A rejected peer learns nothing else.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CloseCode(pub u32);
 
 impl CloseCode {
-    /// Nothing more is to be said.
+    /// Normal closure.
     pub const DONE: Self = Self(0);
     /// The other end broke the protocol.
     pub const MALFORMED: Self = Self(1);
-    /// No protocol version in common, or not the greatest.
+    /// There is no common protocol version, or the highest was not chosen.
     pub const VERSION: Self = Self(2);
-    /// Of another mesh.
+    /// The peer belongs to another mesh.
     pub const FOREIGN: Self = Self(3);
-    /// Not let in. Whether unknown, revoked or not yet valid is not said.
+    /// Not admitted. Does not reveal whether the peer is unknown, revoked or not yet valid.
     pub const NOT_ADMITTED: Self = Self(4);
-    /// Too many of these.
+    /// A limit was exceeded.
     pub const TOO_MANY: Self = Self(5);
-    /// It took too long.
+    /// A timeout expired.
     pub const TOO_SLOW: Self = Self(6);
-    /// Its rights ended while it was connected.
+    /// The peer's rights ended while it was connected.
     pub const DROPPED: Self = Self(7);
-    /// What was said is of, or to, another node than TLS has proven.
+    /// The message's sender or recipient differs from the node proven by TLS.
     pub const MISBOUND: Self = Self(8);
-    /// The peer stops: it is away from now on.
+    /// The peer is shutting down and counts as away from now on.
     pub const STOPS: Self = Self(9);
 }
 
@@ -49,39 +49,39 @@ impl fmt::Debug for CloseCode {
     }
 }
 
-/// How a link ended.
+/// The cause of a link's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkEnd {
     /// This side closed it.
     Ours(CloseCode),
     /// The peer closed it.
     Theirs(CloseCode),
-    /// Nothing came for too long, or the connection broke.
+    /// The connection timed out or broke.
     Lost,
 }
 
-/// Why nothing more comes from, or goes to, a stream.
+/// The reason a stream can no longer send or receive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StreamError {
     /// The link ended.
     #[error("the link ended: {0:?}")]
     Ended(LinkEnd),
-    /// The peer gave this stream up.
+    /// The peer reset this stream.
     #[error("the peer reset the stream")]
     Reset,
-    /// The peer took nothing for [`STALL_TIME`](super::STALL_TIME).
+    /// The peer read nothing for [`STALL_TIME`](super::STALL_TIME).
     #[error("the peer has stopped reading")]
     Stalled,
-    /// The peer sent what is no frame.
+    /// The peer sent an invalid frame.
     #[error(transparent)]
     Frame(#[from] BadFrame),
-    /// What was to be sent is empty or too long for the lane, or an earlier send was given up half-way.
+    /// The frame is empty or too long for the lane, or an earlier send was cancelled midway.
     #[error("the message is empty or too long, or an earlier send was interrupted")]
     Unsendable,
 }
 
 impl StreamError {
-    /// What the peer is told when the link is closed for this.
+    /// The code sent to the peer when this error closes the link.
     #[must_use]
     pub const fn code(&self) -> CloseCode {
         match self {

@@ -1,7 +1,7 @@
-//! Frames: how bytes of a stream become messages. Pure; the owner of a stream owns its buffer.
+//! Framing of messages on a stream. Pure; the owner of a stream owns its buffer.
 //!
-//! A frame is one byte of format (1), three of length (big-endian), and so many bytes, at least one. Whoever reads says
-//! how many are too many before the first of them is kept.
+//! A frame is a format byte (1), a three-byte big-endian length, and a payload of at least one byte. The reader's size
+//! limit is checked before any payload is buffered.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -10,10 +10,10 @@ use crate::guard::{Guard, Guards};
 /// The format of frames this version writes and reads.
 pub const FORMAT: u8 = 1;
 
-/// Bytes before a frame's own.
+/// The size of a frame header in bytes.
 pub(super) const HEADER: usize = 4;
 
-/// Why bytes are no frame. Always the sender's fault.
+/// The reason a frame is invalid. Always the sender's fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadFrame {
     /// A format of another version.
@@ -22,25 +22,25 @@ pub enum BadFrame {
     /// Longer than the lane allows.
     #[error("a frame of {0} bytes is too large")]
     TooLong(usize),
-    /// It says nothing.
+    /// The frame is empty.
     #[error("an empty frame")]
     Empty,
     /// The stream ended within a frame.
     #[error("a frame is truncated")]
     Truncated,
-    /// All of them together are more than the reader of the exchange allows.
+    /// The frames together exceed the reader's byte budget for the exchange.
     #[error("the exchange exceeds its size limit")]
     Endless,
 }
 
-/// The bytes before a frame of this length.
+/// Returns the header for a frame of this length.
 pub(super) fn header(len: usize) -> Option<[u8; HEADER]> {
     let len = u32::try_from(len).ok().filter(|len| (1..1 << 24).contains(len))?;
     let [_, a, b, c] = len.to_be_bytes();
     Some([FORMAT, a, b, c])
 }
 
-/// Bytes that came and are no whole frame yet: never more than one frame and what came with its end.
+/// The receive buffer. It holds at most one frame plus the bytes that arrived with its end.
 #[derive(Debug, Default)]
 pub(super) struct Frames(BytesMut, Guards);
 
@@ -84,7 +84,7 @@ impl Frames {
         }
     }
 
-    /// What the end of the stream means.
+    /// Checks that the stream did not end inside a frame.
     pub(super) fn end(&self) -> Result<(), BadFrame> {
         if self.0.is_empty() || !self.1.has(Guard::Ending) { Ok(()) } else { Err(BadFrame::Truncated) }
     }

@@ -1,25 +1,25 @@
-//! What a link is for, what carries it, and the bounds it has. Holds no state.
+//! The lanes, transports and limits of links.
 
 use std::time::Duration;
 
 use crate::pace::RateLimit;
 
-/// What a link is for. Each has a connection of its own, so that bulk never stands in the way of records.
+/// The purpose of a link. Each lane has its own connection, so that bulk data never blocks records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
     /// A newcomer and its invitation: one bounded exchange.
     Join,
-    /// Records, questions, status.
+    /// Records, queries and status.
     Control,
     /// Blobs.
     Blob,
 }
 
 impl Lane {
-    /// All of them.
+    /// All lanes.
     pub const ALL: [Self; 3] = [Self::Join, Self::Control, Self::Blob];
 
-    /// Its name in TLS, whatever carries it.
+    /// The lane's ALPN name, on every transport.
     #[must_use]
     pub const fn alpn(self) -> &'static [u8] {
         match self {
@@ -29,13 +29,13 @@ impl Lane {
         }
     }
 
-    /// The lane of this name.
+    /// Returns the lane with this ALPN name.
     #[must_use]
     pub fn of(alpn: &[u8]) -> Option<Self> {
         Self::ALL.into_iter().find(|lane| lane.alpn() == alpn)
     }
 
-    /// Most bytes of a frame.
+    /// The maximum size of a frame in bytes.
     #[must_use]
     pub const fn max_frame(self) -> usize {
         match self {
@@ -45,7 +45,7 @@ impl Lane {
     }
 }
 
-/// What carries a link.
+/// The transport of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkTransport {
     /// QUIC over UDP.
@@ -54,27 +54,27 @@ pub enum LinkTransport {
     Tcp,
     /// HTTP/2 over TLS through a circuit at a common neighbour, which sees only ciphertext.
     Relay,
-    /// Nothing but memory, in tests.
+    /// In memory, for tests.
     Memory,
 }
 
-/// Bounds of one link.
+/// The limits of one link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkLimits {
     /// Streams the peer may have open at once.
     pub streams: u32,
-    /// Bytes under way to this side on one stream. Known to the peer from the start, and of no use to it before it is let
-    /// in: all streams together have [`LinkLimits::STRANGER_WINDOW`] until then.
+    /// The receive window of one stream in bytes. The peer knows it from the start, but until admission all streams
+    /// together are limited to [`LinkLimits::STRANGER_WINDOW`].
     pub stream_window: u32,
-    /// Bytes under way on all streams, to this side and from it.
+    /// The send and receive window across all streams, in bytes.
     pub window: u32,
-    /// Streams of the peer that are taken; those above wait.
+    /// The rate limit for accepting the peer's streams; the excess waits.
     pub stream_pace: RateLimit,
-    /// Frames of the peer that are read, on all streams together; those above wait.
+    /// The rate limit for reading the peer's frames across all streams; the excess waits.
     pub frame_pace: RateLimit,
-    /// Silence after which a sign of life is asked for.
+    /// The idle time after which a keep-alive is sent.
     pub keep_alive: Duration,
-    /// Silence after which the link is lost.
+    /// The idle time after which the link is lost.
     pub idle: Duration,
 }
 
@@ -93,16 +93,16 @@ impl Default for LinkLimits {
 }
 
 impl LinkLimits {
-    /// Streams a peer that dialled may have open before it is let in; one that was dialled may have none.
+    /// The streams that a dialling peer may have open before admission; a dialled peer may have none.
     pub const STRANGER_STREAMS: u32 = 1;
 
-    /// Bytes under way from a peer before it is let in.
+    /// The receive window before a peer is admitted, in bytes.
     pub const STRANGER_WINDOW: u32 = 128 * 1024;
 
-    /// Streams of a peer that may only renew its grant and hand over what it wrote.
+    /// The stream limit of a peer that may only renew its grant and upload its own records.
     pub const RENEWING_STREAMS: u32 = 4;
 
-    /// Bytes under way from a peer that may only renew.
+    /// The receive window for a peer that may only renew, in bytes.
     pub const RENEWING_WINDOW: u32 = 1 << 20;
 
     /// The limits of a blob link that this side dialled. Only answers to its own requests arrive there, and a fast
@@ -112,7 +112,7 @@ impl LinkLimits {
         Self { window: self.window.saturating_mul(3), ..self }
     }
 
-    /// What is left of them for a peer that may only renew.
+    /// Returns the reduced limits for a peer that may only renew.
     #[must_use]
     pub fn renewing(self) -> Self {
         Self {

@@ -1,7 +1,7 @@
-//! Links in memory, for tests of what stands above: with delay, and a wire that can be cut and mended.
+//! In-memory links for testing higher layers, with a delay and a wire that can be cut and mended.
 //!
-//! While the wire is cut nothing arrives and nothing is lost; both ends wait. Time is the clock's. The wire owns its
-//! state; a link owns its ends of the streams.
+//! While the wire is cut, nothing arrives and nothing is lost; both ends wait. Time comes from the clock. The wire owns
+//! its state; a link owns its ends of the streams.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use super::{
 use crate::guard::{Guard, Guards};
 use crate::tasks::Tasks;
 
-/// Pieces under way on a stream.
+/// The maximum number of chunks in flight on a stream.
 const UNDER_WAY: usize = 16;
 
-/// What lies between two ends.
+/// The simulated network between two ends.
 #[derive(Clone, Debug)]
 pub struct Wire {
     clock: Arc<dyn Clock>,
@@ -32,29 +32,28 @@ pub struct Wire {
 }
 
 impl Wire {
-    /// Whole, without delay.
+    /// Creates an intact wire without delay.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, delay: Arc::default(), cut: watch::Sender::new(false) }
     }
 
-    /// How long what is sent from now on takes.
+    /// Sets the delay for data sent from now on.
     pub fn delay(&self, delay: Duration) {
         self.delay.store(u64::try_from(delay.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    /// Nothing passes any more.
+    /// Stops all delivery.
     pub fn cut(&self) {
         self.cut.send_replace(true);
     }
 
-    /// All passes again, what was held back too.
+    /// Resumes delivery, including the data that was held back.
     pub fn mend(&self) {
         self.cut.send_replace(false);
     }
 
-    /// The two ends of a link whose peers let each other in: that of `dialler`, whose peer is `other`, and that of
-    /// `other`.
+    /// Returns both ends of a link between admitted peers: first that of `dialler`, then that of `other`.
     #[must_use]
     pub fn link(&self, dialler: NodeKey, other: NodeKey, lane: Lane, limits: LinkLimits) -> (Link, Link) {
         let (near, far) = self.strangers(dialler, other, lane, limits, [Guards::default(); 2]);
@@ -63,7 +62,7 @@ impl Wire {
         (near, far)
     }
 
-    /// As [`Wire::link`], before anybody was let in.
+    /// Like [`Wire::link`], but before admission.
     pub(crate) fn strangers(
         &self,
         dialler: NodeKey,
@@ -105,13 +104,13 @@ impl Wire {
     }
 }
 
-/// From where a peer seems to speak: an address that is as good as its own.
+/// Returns the simulated remote address of a peer.
 #[must_use]
 pub fn seen_at(peer: &NodeKey) -> SocketAddr {
     SocketAddr::from(([10, peer.0[0], peer.0[1], peer.0[2]], 7420))
 }
 
-/// The place of a stream among those allowed; given back when both its halves are gone at the side that allowed it.
+/// A stream's slot, released when both its halves are dropped on the side that granted it.
 type Place = Option<Arc<OwnedSemaphorePermit>>;
 
 pub(super) struct Raw(ToPeer, FromPeer);
@@ -193,7 +192,7 @@ impl ToPeer {
 pub(super) struct FromPeer {
     wire: Wire,
     from: mpsc::Receiver<(Duration, Piece)>,
-    /// Came, and is not due; or the end, for good.
+    /// A chunk that has arrived but is not due yet, or the final end of the stream.
     late: Option<(Duration, Piece)>,
     _place: Place,
 }

@@ -36,7 +36,7 @@ pub struct LinkFigures {
     pub age: Duration,
 }
 
-/// What a link has carried since it was opened.
+/// The traffic of a link since it was opened.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Totals {
     pub(super) sent: u64,
@@ -56,7 +56,7 @@ struct Readings {
     heard: (Duration, u64),
 }
 
-/// See the module.
+/// The traffic counters and readings of one link.
 #[derive(Debug)]
 pub(super) struct Meter {
     opened: Duration,
@@ -91,7 +91,7 @@ impl Meter {
         self.readings.lock().unwrap_or_else(PoisonError::into_inner).heard.0
     }
 
-    /// A keep-alive was answered after this time.
+    /// Records the round trip of a keep-alive.
     pub(super) fn note_round_trip(&self, time: Duration) {
         self.count_received(PONG);
         *self.round_trip.lock().unwrap_or_else(PoisonError::into_inner) = Some(time);

@@ -1,9 +1,8 @@
-//! A link: a connection to a peer whose node key is proven, whatever carries it.
+//! Links: connections over any transport to a peer whose node key is proven.
 //!
-//! Exchanges are streams: who opens one says a head, then both send frames until both have finished. Streams do not wait
-//! for each other. All that is kept for a peer is bounded: streams at once, the length of a frame, bytes under way; and
-//! so is the pace of streams and frames. A link owns its connection: when its last clone is dropped it closes, and its
-//! streams with it.
+//! Each exchange is a stream: the opener sends a head, then both sides send frames until both have finished. Streams do
+//! not block each other. All per-peer state is bounded: concurrent streams, frame length, bytes in flight, and the
+//! rates of streams and frames. A link owns its connection: dropping its last clone closes it and its streams.
 
 mod congestion;
 mod driver;
@@ -40,20 +39,20 @@ pub use stream::{Recv, STALL_TIME, Send};
 
 use crate::guard::Guards;
 
-/// Most bytes of a head.
+/// The maximum size of a head in bytes.
 pub const MAX_HEAD: usize = 4 * 1024;
 
-/// How long the head of a stream may take once the stream is there.
+/// The timeout for the head of a newly opened stream.
 pub const HEAD_TIME: Duration = Duration::from_secs(10);
 
-/// An exchange the peer began.
+/// An exchange that the peer opened.
 #[derive(Debug)]
 pub struct Exchange {
-    /// What it is about.
+    /// The first frame, which identifies the kind of exchange.
     pub head: Bytes,
-    /// Where answers go.
+    /// The sending half.
     pub send: Send,
-    /// Where more comes from.
+    /// The receiving half.
     pub recv: Recv,
 }
 
@@ -61,7 +60,7 @@ pub struct Exchange {
 #[derive(Clone)]
 pub struct Link(Arc<Shared>);
 
-/// A link that somebody else keeps.
+/// A weak reference to a link.
 #[derive(Clone)]
 pub(crate) struct WeakLink(Weak<Shared>);
 
@@ -73,7 +72,7 @@ struct Shared {
     version: AtomicU16,
 }
 
-/// What is fixed for the life of a link.
+/// The immutable properties of a link.
 #[derive(Clone, Copy, Debug)]
 struct Facts {
     peer: NodeKey,
@@ -96,25 +95,25 @@ impl Link {
         Self(Arc::new(Shared { facts, terms, carrier, arrived: Mutex::new(queue), version: AtomicU16::new(1) }))
     }
 
-    /// Who is at the other end: TLS has proven it.
+    /// The peer's key, as proven by TLS.
     #[must_use]
     pub fn peer(&self) -> NodeKey {
         self.0.facts.peer
     }
 
-    /// From where, as this side sees it.
+    /// The peer's address, as seen from this side.
     #[must_use]
     pub fn remote(&self) -> Option<SocketAddr> {
         self.0.facts.remote
     }
 
-    /// What carries it.
+    /// The link's transport.
     #[must_use]
     pub fn path(&self) -> LinkTransport {
         self.0.facts.path
     }
 
-    /// What it is for.
+    /// The link's lane.
     #[must_use]
     pub fn lane(&self) -> Lane {
         self.0.terms.lane
@@ -166,19 +165,19 @@ impl Link {
         Self::quic(&self.0.carrier).map_or_else(|| self.carried().1.sent, quic::Carrier::delivered)
     }
 
-    /// Prepares for sending blobs: sizes the send buffer to the path, and says whether a client waits.
+    /// Prepares for sending blobs: sizes the send buffer to the path, and records whether a client waits.
     pub(crate) fn prepare_bulk(&self, is_urgent: bool) {
         if let Some(carrier) = Self::quic(&self.0.carrier) {
             carrier.prepare_bulk(is_urgent, &self.0.terms.limits);
         }
     }
 
-    /// When the peer last gave a sign of life, to the second.
+    /// The time the peer was last seen alive, to the second.
     pub(crate) fn last_heard(&self) -> Duration {
         self.0.terms.meter.last_heard()
     }
 
-    /// Begins an exchange. Waits while the peer allows no more of them; give up by dropping the future.
+    /// Opens an exchange. Waits while the peer's stream limit is reached; drop the future to cancel.
     pub async fn open(&self, head: &[u8]) -> Result<(Send, Recv), StreamError> {
         if head.len() > MAX_HEAD {
             return Err(StreamError::Unsendable);
@@ -201,7 +200,7 @@ impl Link {
         Ok((send, recv))
     }
 
-    /// The next exchange the peer began. One task at a time waits here.
+    /// Waits for the next exchange that the peer opens. Only one task waits at a time.
     ///
     /// # Errors
     /// [`StreamError::Ended`].
@@ -211,7 +210,7 @@ impl Link {
             let mut arrived = self.0.arrived.lock().await;
             match arrived.recv().await {
                 Some(one) => one,
-                // The task of the link is gone, so its end is near.
+                // The link's task is gone, so the link is about to end.
                 None => std::future::pending().await,
             }
         };
@@ -222,7 +221,7 @@ impl Link {
         }
     }
 
-    /// The peer was let in: it gets what these limits allow, and no more than the link was made for.
+    /// Marks the peer as admitted and applies these limits, capped by those the link was created with.
     pub(crate) fn admit(&self, limits: &LinkLimits) {
         if self.0.terms.admit() {
             match &self.0.carrier {
@@ -233,12 +232,12 @@ impl Link {
         }
     }
 
-    /// Ends it at once: streams of both sides break, nothing that came is read any more.
+    /// Closes the link at once: streams break on both sides, and unread data is discarded.
     pub fn close(&self, code: CloseCode) {
         self.0.close(code);
     }
 
-    /// The connection breaks, without a word to either side.
+    /// Breaks the connection without a close code on either side.
     #[cfg(test)]
     pub(crate) fn lose(&self) {
         self.0.terms.note(LinkEnd::Lost);
@@ -247,13 +246,13 @@ impl Link {
         }
     }
 
-    /// How it ended, if it has.
+    /// The cause of the link's end, if it has ended.
     #[must_use]
     pub fn end(&self) -> Option<LinkEnd> {
         self.0.terms.end()
     }
 
-    /// Ready once it has ended. Does not keep the link.
+    /// Resolves once the link has ended. Does not keep the link alive.
     pub fn closed(&self) -> impl Future<Output = LinkEnd> + std::marker::Send + use<> {
         self.0.terms.ended()
     }
@@ -270,24 +269,23 @@ impl Link {
         self.0.arrived.try_lock().is_ok_and(|arrived| !arrived.is_empty())
     }
 
-    /// What guards this side of it.
+    /// The guards on this side.
     pub(crate) fn guards(&self) -> Guards {
         self.0.terms.guards
     }
 
-    /// Its time.
     pub(crate) fn clock(&self) -> Arc<dyn Clock> {
         Arc::clone(&self.0.terms.clock)
     }
 
-    /// A hold on it that does not keep it.
+    /// Returns a weak reference.
     pub(crate) fn loose(&self) -> WeakLink {
         WeakLink(Arc::downgrade(&self.0))
     }
 }
 
-/// An address as an IPv4 socket says it: one that listens for both families sees IPv4 written as IPv6, which others
-/// could not dial.
+/// Converts an IPv4-mapped address to IPv4. A dual-stack socket reports IPv4 peers in that form, which others could not
+/// dial.
 pub(crate) fn plain(address: SocketAddr) -> SocketAddr {
     match address.ip().to_canonical() {
         four if address.is_ipv6() && four.is_ipv4() => SocketAddr::new(four, address.port()),
@@ -306,7 +304,7 @@ impl WeakLink {
         self.0.upgrade().filter(|shared| shared.terms.end().is_none()).map(Link)
     }
 
-    /// From where the peer speaks, while the link is open.
+    /// The peer's address, while the link is open.
     pub(crate) fn remote(&self) -> Option<SocketAddr> {
         self.0.upgrade().filter(|shared| shared.terms.end().is_none())?.facts.remote
     }
@@ -326,7 +324,7 @@ impl WeakLink {
 
 impl Shared {
     fn close(&self, code: CloseCode) {
-        // A reader may see the connection end, and close the link, before the task that notes why it ended has run.
+        // A reader may see the connection end and close the link before the task that records the cause has run.
         if let Carrier::Quic(carrier) = &self.carrier
             && let Some(end) = carrier.end()
         {

@@ -20,7 +20,7 @@ use super::{
 use crate::certificate::{ExpectedPeer, PeerTls, proven};
 use crate::guard::{Guard, Guards};
 
-/// Most bytes of a datagram that are tried. Above this, segmentation offload has no room for several of them.
+/// The largest datagram size that is probed. Above it, segmentation offload cannot batch several datagrams.
 pub const MAX_DATAGRAM: u16 = 6500;
 
 /// The peer acknowledges after this many packets or this time. Acknowledging every second packet takes 3 % of the way
@@ -28,13 +28,13 @@ pub const MAX_DATAGRAM: u16 = 6500;
 const PACKETS_PER_ACK: u32 = 10;
 const ACK_DELAY: Duration = Duration::from_millis(5);
 
-/// Connections that have said their first word and wait for ours.
+/// The maximum number of incoming connections that await our first reply.
 pub const MAX_WAITING: usize = 256;
 
-/// Bytes kept of one of them, and of all of them.
+/// The bytes buffered for one such connection, and for all of them.
 pub const WAITING_BYTES: (u64, u64) = (16 * 1024, 2 << 20);
 
-/// How long an address that proved itself may use the proof.
+/// The lifetime of a retry token.
 pub const RETRY_TIME: Duration = Duration::from_secs(10);
 
 pub(super) struct Carrier(Connection, Arc<congestion::Shared>);
@@ -62,7 +62,7 @@ impl Carrier {
         self.0.set_send_window(wanted.max(send_window(limits)));
     }
 
-    /// How the connection ended, if it has.
+    /// The cause of the connection's end, if it has ended.
     pub(super) fn end(&self) -> Option<LinkEnd> {
         self.0.close_reason().as_ref().map(end_of)
     }
@@ -83,7 +83,7 @@ pub(super) async fn next(connection: &Connection) -> Option<(ToPeer, FromPeer)> 
     Some((ToPeer::Quic(send), FromPeer::Quic(recv)))
 }
 
-/// How a connection ended, as a link says it.
+/// Converts a connection error to a link's end.
 pub(crate) fn end_of(error: &ConnectionError) -> LinkEnd {
     match error {
         ConnectionError::ApplicationClosed(close) => {
@@ -99,7 +99,7 @@ pub(crate) fn end_of(error: &ConnectionError) -> LinkEnd {
     }
 }
 
-/// A link over a connection whose handshake is done; `None` when it proves no key, or is for nothing we know.
+/// Creates a link after the handshake; `None` if no key is proven or the lane is unknown.
 pub(crate) fn link(connection: Connection, dialled: bool, setting: &LinkContext) -> Option<Link> {
     let said = connection.handshake_data()?.downcast::<HandshakeData>().ok()?;
     let lane = Lane::of(&said.protocol?)?;
@@ -117,13 +117,14 @@ pub(crate) fn link(connection: Connection, dialled: bool, setting: &LinkContext)
     Some(Link::new(facts, terms, super::Carrier::Quic(Carrier(connection, shared.unwrap_or_default())), source))
 }
 
-/// The least send buffer: less than the window of a stream. A writer then goes on with each acknowledgement. Otherwise a
-/// slow link takes all there is room for at once, and nothing for a minute, which looks as if the peer read nothing.
+/// The minimum send buffer. It is smaller than a stream's window, so a writer progresses with each acknowledgement.
+/// Otherwise a slow link fills the buffer at once and then accepts nothing for a minute, which looks like a stalled
+/// peer.
 fn send_window(limits: &LinkLimits) -> u64 {
     limits.window.min(limits.stream_window / 4 * 3).into()
 }
 
-/// What holds for connections from the first datagram on, before anybody is let in.
+/// Returns the transport settings that apply from the first datagram until admission.
 fn transport(limits: &LinkLimits, guards: Guards, dialled: bool) -> TransportConfig {
     let (streams, window) = match guards.has(Guard::Quiet) {
         true if dialled => (0, LinkLimits::STRANGER_WINDOW),
@@ -151,7 +152,7 @@ fn transport(limits: &LinkLimits, guards: Guards, dialled: bool) -> TransportCon
     transport
 }
 
-/// Why there is no configuration.
+/// The QUIC configuration could not be built.
 #[derive(Debug, thiserror::Error)]
 #[error("TLS can't be set up: {0}")]
 pub struct QuicTlsError(String);
@@ -160,7 +161,7 @@ fn no_tls(error: impl ToString) -> QuicTlsError {
     QuicTlsError(error.to_string())
 }
 
-/// For those who dial.
+/// Builds the client configuration.
 pub(crate) fn client(
     tls: &PeerTls,
     expect: ExpectedPeer,
@@ -174,7 +175,7 @@ pub(crate) fn client(
     Ok(config)
 }
 
-/// For those who are dialled.
+/// Builds the server configuration.
 pub(crate) fn server(
     tls: &PeerTls,
     lanes: &[Lane],
@@ -186,7 +187,7 @@ pub(crate) fn server(
     let mut config = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls).map_err(no_tls)?));
     config
         .transport_config(Arc::new(transport(limits, guards, false)))
-        // Shares are counted by address: it must stay what it was. A peer behind a new address dials anew.
+        // Quotas are per address, so the address must not change. A peer with a new address redials.
         .migration(false)
         .retry_token_lifetime(RETRY_TIME)
         .max_incoming(MAX_WAITING)
@@ -195,7 +196,7 @@ pub(crate) fn server(
     Ok(config)
 }
 
-/// For the socket. The seed is for what quinn draws at random and shows to peers.
+/// Builds the endpoint configuration. The seed is for the random values that quinn exposes to peers.
 pub(crate) fn socket(seed: [u8; 32]) -> Result<EndpointConfig, QuicTlsError> {
     let mut config = EndpointConfig::default();
     config.rng_seed(Some(seed)).max_udp_payload_size(MAX_DATAGRAM).map_err(no_tls)?;

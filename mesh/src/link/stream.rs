@@ -1,4 +1,4 @@
-//! The two halves of an exchange, over whatever carries the link. Each is owned by who holds it.
+//! The sending and receiving halves of an exchange, over any transport. Each is owned by its holder.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,13 +10,13 @@ use super::frame::{self, Frames};
 use super::{BadFrame, CloseCode, StreamError, memory, tcp};
 use crate::guard::Guard;
 
-/// How long a peer may take nothing at all while something is to be sent to it on a stream; then the stream is given up.
+/// The time a peer may read nothing from a stream with pending data before the stream is abandoned.
 pub const STALL_TIME: Duration = Duration::from_secs(60);
 
-/// Most bytes taken from a carrier at once.
+/// The maximum number of bytes read from a transport at once.
 const CHUNK: usize = 64 * 1024;
 
-/// Bytes given to a carrier at once: the step by which a peer has to move within [`STALL_TIME`].
+/// The bytes written to a transport at once; a peer must read this much within [`STALL_TIME`].
 const PIECE: usize = 16 * 1024;
 
 /// Bytes to the peer.
@@ -33,12 +33,11 @@ pub(super) enum FromPeer {
     Memory(memory::FromPeer),
 }
 
-/// Frames to the peer. Dropped before [`Send::finish`], the peer sees the stream broken, not ended; over TCP in both
-/// directions.
+/// The sending half. If it is dropped before [`Send::finish`], the peer sees a reset, over TCP in both directions.
 pub struct Send {
     to: ToPeer,
     terms: Terms,
-    /// Within a frame, or after the end: nothing more can be said.
+    /// Whether sending is impossible: a frame is incomplete, or the stream has ended.
     mute: bool,
     finished: bool,
 }
@@ -48,8 +47,7 @@ impl Send {
         Self { to, terms, mute: false, finished: false }
     }
 
-    /// Sends a frame; waits while the peer takes nothing, up to [`STALL_TIME`]. A call that is given up half-way breaks
-    /// the stream.
+    /// Sends a frame, waiting up to [`STALL_TIME`] while the peer reads nothing. Cancelling midway breaks the stream.
     pub async fn send(&mut self, frame: Bytes) -> Result<(), StreamError> {
         let most = self.terms.lane.max_frame();
         let header = frame::header(frame.len()).filter(|_| frame.len() <= most).ok_or(StreamError::Unsendable)?;
@@ -57,7 +55,7 @@ impl Send {
             return Err(StreamError::Unsendable);
         }
         let mut rest = frame;
-        // Header and beginning go together: a piece of four bytes would cost a carrier more than this copy.
+        // Send the header with the start of the payload: a four-byte write would cost more than this copy.
         let begin = rest.split_to(rest.len().min(PIECE - header.len()));
         self.put(Bytes::from([&header[..], &begin].concat())).await?;
         while !rest.is_empty() {
@@ -74,7 +72,7 @@ impl Send {
         if let Some(end) = terms.end() {
             return Err(StreamError::Ended(end));
         }
-        // Most pieces are taken at once, and then need neither a timer nor a subscription.
+        // Most writes complete at once, and then need neither a timer nor a subscription.
         tokio::select! {
             biased;
             sent = to.send(piece) => sent.map_err(|error| terms.end().map_or(error, StreamError::Ended)),
@@ -91,7 +89,7 @@ impl Send {
         }
     }
 
-    /// Says that this was all. It need not have arrived when this returns.
+    /// Finishes the stream. The data may not have arrived when this returns.
     pub async fn finish(mut self) -> Result<(), StreamError> {
         if self.mute {
             return Err(StreamError::Unsendable);
@@ -116,7 +114,7 @@ impl Drop for Send {
     fn drop(&mut self) {
         if !self.finished {
             match &mut self.to {
-                // quinn would end the stream as if all had been said.
+                // quinn would otherwise finish the stream as if it were complete.
                 ToPeer::Quic(to) => drop(to.reset(CloseCode::DONE.0.into())),
                 ToPeer::Tcp(to) => to.reset(),
                 ToPeer::Memory(_) => {}
@@ -135,14 +133,14 @@ impl ToPeer {
     }
 }
 
-/// Frames from the peer. Dropped, the peer is told that no more is read.
+/// The receiving half. Dropping it notifies the peer that nothing more is read.
 pub struct Recv {
     from: FromPeer,
     frames: Frames,
     terms: Terms,
-    /// A frame whose turn has not come.
+    /// A frame that waits for the rate limit.
     early: Option<Bytes>,
-    /// Bytes that may still come.
+    /// The remaining byte budget.
     budget: Option<u64>,
     bad: Option<StreamError>,
 }
@@ -152,22 +150,21 @@ impl Recv {
         Self { from, frames: Frames::new(terms.guards), terms, early: None, budget: None, bad: None }
     }
 
-    /// Bounds all that may still come on this stream, frames and their headers together, in bytes. Without it a peer may
-    /// send for ever, at the pace of its reader.
+    /// Limits the remaining bytes on this stream, headers included. Without a limit, a peer may send indefinitely at
+    /// the reader's pace.
     pub fn allow(&mut self, bytes: u64) {
         self.budget = Some(bytes);
     }
 
-    /// The next frame; `None` when the peer has finished. May be given up and called again: nothing is lost. Who waits
-    /// bounds the wait.
+    /// Returns the next frame, or `None` when the peer has finished. Cancel-safe. The caller sets the timeout.
     ///
     /// # Errors
-    /// [`StreamError`]; then again the same.
+    /// [`StreamError`]; later calls return the same error.
     pub async fn next(&mut self) -> Result<Option<Bytes>, StreamError> {
         self.next_within(self.terms.lane.max_frame()).await
     }
 
-    /// As [`Recv::next`], for a frame of at most so many bytes.
+    /// Like [`Recv::next`], for a frame of at most `most` bytes.
     pub async fn next_within(&mut self, most: usize) -> Result<Option<Bytes>, StreamError> {
         if let Some(bad) = self.bad {
             return Err(bad);

@@ -1,9 +1,9 @@
-//! A link over HTTP/2 over TLS over TCP, for where UDP does not pass, or over a relay's circuit: one request for each
-//! exchange. The task that drives the connection owns it; the link owns the word that ends that task.
+//! Links over HTTP/2 and TLS, with one request per exchange. They run over TCP where UDP is blocked, or over a relay's
+//! circuit. The task that drives the connection owns it; the link owns the signal that ends that task.
 //!
-//! HTTP/2 lets only the dialler begin a request. So it makes one that stays open, `/calls`, on whose answer the other
-//! end says one byte for each exchange it wants to begin; the dialler then makes a request `/call`, and that is it. How
-//! the link ended is said by the reset of `/calls`: a GOAWAY could be lost when TCP is reset behind it.
+//! In HTTP/2 only the dialler can start a request. It therefore keeps a `/calls` request open, on whose response the
+//! other end sends one byte for each exchange it wants to open; the dialler then sends a `/call` request, which is that
+//! exchange. The close code travels in the reset of `/calls`, because a GOAWAY could be lost if a TCP reset follows it.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -31,16 +31,16 @@ use super::{
 use crate::certificate::proven;
 use crate::guard::Guard;
 
-/// Added to a [`CloseCode`], so that it is none of HTTP/2's own.
+/// The offset added to a [`CloseCode`], to avoid HTTP/2's own error codes.
 pub const CODES: u32 = 0x706f_0000;
 
-/// How long a closed connection stays to say so.
+/// The time a closed connection stays open to deliver its close code.
 pub const LINGER: Duration = Duration::from_secs(1);
 
-/// Most bytes of a request's head.
+/// The maximum size of a request's headers in bytes.
 const MAX_HEADERS: u32 = 2048;
 
-/// Bytes of a stream that wait to be sent.
+/// The send buffer of a stream in bytes.
 const SEND_BUFFER: usize = 256 * 1024;
 
 const EXCHANGE: &str = "/exchange";
@@ -64,7 +64,7 @@ impl ByteStream for TcpStream {
     }
 }
 
-/// The place of a stream among those allowed; given back when both its halves are gone.
+/// A stream's slot, released when both its halves are dropped.
 type Place = Arc<OwnedSemaphorePermit>;
 
 pub(super) struct Carrier {
@@ -82,7 +82,7 @@ enum Role {
     Dialled { asks: mpsc::Sender<Ask>, asking: Arc<Semaphore> },
 }
 
-/// An exchange the dialled side wants to begin. Counted until the dialler answers, also when nobody waits for it.
+/// An exchange that the dialled side wants to open. It counts until the dialler responds, even if its caller has gone.
 struct Ask {
     to: oneshot::Sender<(ToPeer, FromPeer)>,
     _asking: OwnedSemaphorePermit,
@@ -130,7 +130,7 @@ impl Carrier {
     }
 }
 
-/// Makes a request whose answer is awaited when it is read.
+/// Sends a request. The response is awaited on the first read.
 async fn request(requests: &SendRequest<Bytes>, path: &str, place: Option<Place>) -> Option<(ToPeer, FromPeer)> {
     let mut ready = requests.clone().ready().await.ok()?;
     let uri = format!("https://portolan{path}");
@@ -183,11 +183,11 @@ impl FromPeer {
     }
 }
 
-/// Where streams of the peer come from.
+/// The source of the peer's streams.
 pub(super) enum Streams {
-    /// Requests, as the task takes them.
+    /// Requests accepted by the connection task.
     Requests { queue: mpsc::Receiver<(SendStream<Bytes>, RecvStream)>, slots: Arc<Semaphore>, bounded: bool },
-    /// Calls: bytes on the answer to `/calls`.
+    /// Calls: bytes in the response to `/calls`.
     Calls { calls: FromPeer, pending: usize, requests: SendRequest<Bytes>, slots: Arc<Semaphore> },
 }
 
@@ -212,13 +212,13 @@ impl Streams {
     }
 }
 
-/// How the peer ended the link, by what it says when it resets `/calls`.
+/// Derives the link's end from the reason with which the peer reset `/calls`.
 fn end_of(reason: Option<Reason>) -> LinkEnd {
     let code = reason.and_then(|reason| u32::from(reason).checked_sub(CODES));
     code.filter(|code| *code < 1 << 16).map_or(LinkEnd::Lost, |code| LinkEnd::Theirs(CloseCode(code)))
 }
 
-/// What TLS has proven.
+/// The result of the TLS handshake.
 struct Proven {
     peer: NodeKey,
     lane: Lane,
@@ -238,12 +238,12 @@ impl Proven {
     }
 }
 
-/// Bytes under way to this side before the peer is let in.
+/// The receive window before the peer is admitted, in bytes.
 fn first_window(setting: &LinkContext) -> u32 {
     if setting.guards.has(Guard::Quiet) { LinkLimits::STRANGER_WINDOW } else { setting.limits.window }
 }
 
-/// A link for the one that dialled.
+/// Creates the link on the dialling side.
 pub(crate) async fn dialled(tls: TlsStream<impl ByteStream>, setting: &LinkContext) -> Option<Link> {
     let proven = Proven::of(&tls)?;
     let limits = setting.limits;
@@ -267,11 +267,11 @@ pub(crate) async fn dialled(tls: TlsStream<impl ByteStream>, setting: &LinkConte
     Some(Link::new(proven.facts(true), terms, super::Carrier::Tcp(carrier), Source::Tcp(calling)))
 }
 
-/// A link for the one that was dialled.
+/// Creates the link on the accepting side.
 pub(crate) async fn accepted(tls: TlsStream<impl ByteStream>, setting: &LinkContext) -> Option<Link> {
     let proven = Proven::of(&tls)?;
     let limits = setting.limits;
-    // Requests, calls that are answered, and the one that stays open.
+    // Requests, answered calls, and the open `/calls` request.
     let most = limits.streams.saturating_mul(2).saturating_add(1);
     let connection = h2::server::Builder::new()
         .initial_window_size(limits.stream_window)
@@ -297,7 +297,7 @@ pub(crate) async fn accepted(tls: TlsStream<impl ByteStream>, setting: &LinkCont
     Some(Link::new(proven.facts(false), terms, super::Carrier::Tcp(carrier), source))
 }
 
-/// Ready when the link is closed on this side.
+/// Resolves when this side closes the link.
 async fn said(farewell: &mut watch::Receiver<Option<CloseCode>>) -> CloseCode {
     match farewell.wait_for(Option::is_some).await {
         Ok(code) => (*code).unwrap_or(CloseCode::DONE),
@@ -305,7 +305,7 @@ async fn said(farewell: &mut watch::Receiver<Option<CloseCode>>) -> CloseCode {
     }
 }
 
-/// Ready when the peer gives no sign of life; it is asked for one in each interval.
+/// Pings the peer at each interval, and resolves when it stops responding.
 async fn silence(ping: Option<PingPong>, terms: Terms) {
     let Some(mut ping) = ping else { return std::future::pending().await };
     loop {
@@ -319,7 +319,7 @@ async fn silence(ping: Option<PingPong>, terms: Terms) {
     }
 }
 
-/// What is there already: a connection may end in the same moment in which it brings the peer's last word.
+/// Polls a future once. A connection may end in the same moment that it delivers the peer's close code.
 async fn at_once<T>(future: impl Future<Output = T>) -> Option<T> {
     let mut future = pin!(future);
     poll_fn(|cx| match future.as_mut().poll(cx) {
@@ -333,7 +333,7 @@ fn reason(code: CloseCode) -> Reason {
     Reason::from(CODES.saturating_add(code.0))
 }
 
-/// The dialler's connection, until it ends.
+/// Drives the dialler's connection until it ends.
 async fn drive(
     mut connection: h2::client::Connection<TlsStream<impl ByteStream>, Bytes>,
     mut calls: SendStream<Bytes>,
@@ -370,19 +370,19 @@ async fn drive(
     }
 }
 
-/// The other side's connection.
+/// The state of the accepting side's connection.
 struct Serving {
     terms: Terms,
     came: mpsc::Sender<(SendStream<Bytes>, RecvStream)>,
     asked: mpsc::Receiver<Ask>,
     waiting: VecDeque<Ask>,
     calls: Option<(SendStream<Bytes>, RecvStream)>,
-    /// Exchanges that came before the peer was let in.
+    /// The number of exchanges opened before the peer was admitted.
     early: u32,
 }
 
 impl Serving {
-    /// Until it ends.
+    /// Drives the connection until it ends.
     async fn serve(
         mut self,
         mut connection: h2::server::Connection<TlsStream<impl ByteStream>, Bytes>,
@@ -426,7 +426,7 @@ impl Serving {
         let both = (send, request.into_body());
         match path.as_str() {
             EXCHANGE if self.may_come() => {
-                // No more can wait than may be open.
+                // The queue has space for all streams that may be open.
                 let _ = self.came.try_send(both);
             }
             CALLS if self.calls.is_none() => self.calls = Some(both),
@@ -435,7 +435,7 @@ impl Serving {
         }
     }
 
-    /// A stranger's first exchange is kept, and none after it: its heads would stay in memory.
+    /// Allows only the first exchange of an unadmitted peer, because the headers of further ones would stay in memory.
     fn may_come(&mut self) -> bool {
         let stranger = !self.terms.is_admitted() && self.terms.guards.has(Guard::Quiet);
         self.early += u32::from(stranger);
@@ -449,16 +449,16 @@ impl Serving {
         }
     }
 
-    /// Whoever asked first and still waits gets it.
+    /// Hands the stream to the oldest pending call.
     fn answer(&mut self, (to, from): (SendStream<Bytes>, RecvStream)) {
         if let Some(ask) = self.waiting.pop_front() {
             let both = (ToPeer { to, _place: None }, FromPeer { from: From::Body(from), _place: None });
-            // One that gave up drops it, and the dialler sees a stream that was given up.
+            // If the caller has gone, the stream is dropped and the dialler sees a reset.
             let _ = ask.to.send(both);
         }
     }
 
-    /// How the dialler ended the link; what else it says there is passed over, at the pace of its window.
+    /// Waits until the dialler ends the link. Discards any data on `/calls`, paced by its window.
     async fn hung_up(calls: &mut Option<(SendStream<Bytes>, RecvStream)>) -> LinkEnd {
         let Some((_, from)) = calls else { return std::future::pending().await };
         loop {

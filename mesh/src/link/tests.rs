@@ -1,4 +1,4 @@
-//! Links in memory: what passes, what is refused, and what a wire does.
+//! Tests of in-memory links: delivery, limits and wire faults.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ async fn a_wire_holds_back_and_delays_and_loses_nothing() {
     assert_eq!(soon(exchange.recv.next()).await.unwrap().unwrap(), "held back");
 }
 
-/// How many of the frames a peer sends at once are read while the clock stands still.
+/// Returns how many frames of a flood are read while the clock is stopped.
 async fn read_of_a_flood(guards: Guards) -> usize {
     let clock = Hand::new();
     let limits = LinkLimits { frame_pace: RateLimit { per_second: 100, burst: 20 }, ..LinkLimits::default() };
@@ -97,7 +97,7 @@ async fn a_flood_of_frames_is_read_at_a_pace() {
     assert_eq!(read_of_a_flood(Guards::without(&[Guard::FramePace])).await, 500);
 }
 
-/// How many streams a peer gets taken in that opens and drops them, while the clock stands still.
+/// Returns how many streams are accepted from a peer that opens and drops them while the clock is stopped.
 async fn taken_of_many(guards: Guards) -> usize {
     let clock = Hand::new();
     let limits = LinkLimits { stream_pace: RateLimit { per_second: 10, burst: 30 }, ..LinkLimits::default() };
@@ -131,7 +131,7 @@ async fn streams_opened_over_and_over_are_taken_at_a_pace() {
     assert!(without > 100, "{without}");
 }
 
-/// How many streams a peer can hold open.
+/// Returns how many streams a peer can hold open.
 async fn held_open(guards: Guards) -> usize {
     let limits = LinkLimits { streams: 8, ..LinkLimits::default() };
     let (near, far) = pair(&Hand::new(), limits, guards);
@@ -161,7 +161,7 @@ async fn no_more_streams_are_open_than_allowed() {
     assert_eq!(held_open(Guards::without(&[Guard::Streams])).await, 100);
 }
 
-/// How often a peer that never stops can send 100 kB to a reader that wants 1 MB in all.
+/// Returns how often a peer can send 100 kB to a reader with a budget of 1 MB.
 async fn endless(guards: Guards) -> (usize, Result<(), StreamError>) {
     let (near, far) = pair(&Hand::new(), LinkLimits::default(), guards);
     let (mut send, _recv) = soon(near.open(b"endless")).await.unwrap();
@@ -192,11 +192,11 @@ async fn a_stream_without_end_is_read_up_to_what_was_allowed() {
     assert_eq!(endless(Guards::without(&[Guard::Budget])).await, (100, Ok(())));
 }
 
-/// What becomes of a sender whose peer reads nothing, once time has passed: how many frames it got rid of, and how.
+/// Returns the number of frames sent, and the eventual error, when the peer reads nothing.
 async fn unread(guards: Guards) -> (usize, Option<StreamError>) {
     let clock = Hand::new();
     let (near, far) = pair(&clock, LinkLimits::default(), guards);
-    // The far side is the one guarded here: it answers, and the near one does not read.
+    // The far side is under test: it responds, and the near side does not read.
     let (_send, _recv) = soon(near.open(b"give me everything")).await.unwrap();
     let mut exchange = soon(far.accept()).await.unwrap();
     let mut sent = 0;
@@ -237,7 +237,7 @@ async fn a_head_that_is_too_long_or_never_comes_reaches_nobody() {
     let silent = soon(carrier.open()).await.unwrap();
     settled().await;
     clock.advance(HEAD_TIME);
-    // The only place is given back, so another stream gets through.
+    // The only slot is released, so another stream gets through.
     let _open = soon(near.open(b"after")).await.unwrap();
     assert_eq!(soon(far.accept()).await.unwrap().head, "after");
     drop(silent);

@@ -1,4 +1,4 @@
-//! When and how this site lost its peers, for the operator. Pure; owned by the actor, and bounded by the roster.
+//! The times and causes of lost peers, for the operator. Pure; owned by the actor, and bounded by the roster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,15 +12,15 @@ use crate::link::{CloseCode, LinkEnd};
 /// If a peer does not count as lost this long after its link ended, that end explains nothing.
 const SETTLED: Duration = Duration::from_secs(60);
 
-/// Most addresses kept of a failed dial.
+/// The maximum number of addresses recorded for a failed dial.
 const MAX_NAMED: usize = 3;
 
-/// What this site knows about why it has no link to a peer.
+/// The known reasons why this site has no link to a peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerAbsence {
-    /// How long ago its link ended or others reported it lost; `None` if this site did not witness that.
+    /// The time since its link ended or others reported it lost; `None` if this site did not witness that.
     pub lost: Option<Duration>,
-    /// How its link to this site ended, unless that was routine.
+    /// The cause of its link's end, unless that was routine.
     pub end: Option<LinkEnd>,
     /// The last dial that failed since.
     pub dial: Option<FailedDial>,
@@ -29,9 +29,9 @@ pub struct PeerAbsence {
 /// A dial that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailedDial {
-    /// How long ago.
+    /// The time since the dial.
     pub ago: Duration,
-    /// Why.
+    /// The cause of the failure.
     pub error: HelloError,
     /// The first addresses that this site knows of the peer.
     pub addresses: Vec<PeerAddress>,
@@ -39,14 +39,14 @@ pub struct FailedDial {
 
 #[derive(Debug, Default)]
 struct Entry {
-    /// Whether it was lost at the last look; `None`: this site could not tell.
+    /// Whether it was lost at the last check; `None` if this site could not tell.
     was_lost: Option<bool>,
     since: Option<Duration>,
     end: Option<LinkEnd>,
     dial: Option<(Duration, HelloError, Vec<PeerAddress>)>,
 }
 
-/// See the module.
+/// The absence history of each peer.
 #[derive(Debug, Default)]
 pub(super) struct Absences(BTreeMap<NodeKey, Entry>);
 
@@ -66,7 +66,8 @@ impl Absences {
         self.0.entry(peer).or_default().dial = Some((now, error, at));
     }
 
-    /// Notes whether a peer counts as lost. A site without links hears no news, so it can't date what it hears later.
+    /// Records whether a peer counts as lost. A site without links receives no updates, so it cannot date what it
+    /// learns later.
     pub(super) fn look(&mut self, peer: NodeKey, is_lost: bool, has_links: bool, now: Duration) {
         let entry = self.0.entry(peer).or_default();
         if is_lost {
@@ -97,7 +98,7 @@ mod tests {
 
     const PEER: NodeKey = NodeKey([1; 32]);
 
-    /// How long ago the peer was lost at second 100, after a look in each second from 0 on.
+    /// Returns the time since the peer was lost at second 100, given one check per second from 0 on.
     fn lost_after(looks: &[(bool, bool)]) -> Option<u64> {
         let mut absences = Absences::default();
         for (second, (is_lost, has_links)) in (0..).zip(looks) {

@@ -1,7 +1,7 @@
-//! The one task that owns the [`SiteMachine`]. It passes events to the machine, and carries out its effects.
+//! The task that owns the [`SiteMachine`]. It passes events to the machine and carries out its effects.
 //!
-//! It also owns the shelf, the connections and the streams of reconciliations. It never waits for a peer: what
-//! goes out is queued, and what finds its queue full is left to reconciliation, which is the guarantee.
+//! It also owns the record index, the connections and the reconciliation streams. It never waits for a peer: output is
+//! queued, and anything dropped at a full queue is left to reconciliation, which guarantees delivery.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -35,31 +35,32 @@ use crate::link::{CloseCode, Link, LinkFigures};
 use crate::ports::{RecordInfo, SavedPeers};
 use crate::tasks::Tasks;
 
-/// How often the machines are asked whether anything is due.
+/// The interval at which the state machines are polled for due work.
 const TICK: Duration = Duration::from_secs(1);
 
 /// Records read at once from the store.
 const PAGE: usize = 1024;
 
-/// Between two times that addresses which changed are kept.
+/// The minimum interval between writes of changed addresses.
 const REMEMBER_EVERY: Duration = Duration::from_secs(60);
 
-/// How soon they are kept after a time of rest: a site that is killed soon after it met others finds them again.
+/// The delay of the first write after a quiet period, so that a site killed soon after meeting its peers finds them
+/// again.
 const REMEMBER_SOON: Duration = Duration::from_secs(3);
 
-/// What a site says of itself when a copy of it runs somewhere.
+/// The status message of a site whose key is in use on another machine.
 const DOUBLED: &str = "another machine runs under this site's key: a copy of its data directory was started";
 
-/// For how long a site without a link takes others to be there.
+/// The time for which a site without links assumes that its peers are still up.
 const ALONE: Duration = Duration::from_secs(10);
 
-/// Most addresses told to who asks.
+/// The maximum number of addresses in a response.
 const MAX_TOLD: usize = 4;
 
-/// Who is who, for as long as nothing changes.
+/// A shared snapshot of the roster.
 pub(super) type Shared = Arc<dyn Roster + Send + Sync>;
 
-/// See the module.
+/// The state of the site's main task.
 pub(super) struct Actor {
     pub(super) me: NodeKey,
     pub(super) carrier: Carrier,
@@ -75,28 +76,28 @@ pub(super) struct Actor {
     pub(super) streams: BTreeMap<ReconcileId, mpsc::Sender<Out>>,
     pub(super) draw: SeededRandom,
     pub(super) conns: BTreeMap<NodeKey, Conn>,
-    /// Handed to the keeper and not yet answered for.
+    /// Records queued for ingestion whose result is pending.
     pub(super) arriving: BTreeSet<RecordId>,
     pub(super) blamed: BTreeMap<NodeKey, (u32, &'static str)>,
-    /// When it last agreed with another site.
+    /// The time of the last agreement with another site.
     pub(super) agreed: Option<Duration>,
-    /// When a reconciliation ended of which these records are not kept yet.
+    /// The end time of a reconciliation, and its records that are not stored yet.
     agreeing: Option<(Duration, BTreeSet<RecordId>)>,
     pub(super) passive: Vec<RememberedPeer>,
-    /// Where peers see this site.
+    /// This site's addresses as observed by peers.
     pub(super) mirror: Mirror,
     /// Peers that may be two machines.
     pub(super) swaps: Swaps,
     pub(super) absences: Absences,
     /// As of the last tick.
     figures: Arc<[LinkFigures]>,
-    /// When there was a link last.
+    /// The last time this site had a link.
     linked: Duration,
-    /// Peers that let this site in no more.
+    /// Peers that no longer admit this site.
     pub(super) refused_by: BTreeSet<NodeKey>,
     /// Whether another machine runs under this site's key, as far as it knows.
     is_doubled: bool,
-    /// Sites being dialled because a neighbour said so, or to have a better link to them.
+    /// The number of dials in progress for an introduction or for a better link.
     pub(super) called: usize,
     born: Duration,
     pub(super) serial: u64,
@@ -104,7 +105,7 @@ pub(super) struct Actor {
     pub(super) book: Book,
     next_remember: Duration,
     remember: bool,
-    /// How far the store's records were read.
+    /// The cursor into the store's records.
     place: u64,
     reading: bool,
     read_again: bool,
@@ -203,7 +204,7 @@ impl Actor {
         })
     }
 
-    /// Runs until it is ended with its tasks.
+    /// Runs until its task is cancelled.
     pub(super) async fn run(mut self, mut events: mpsc::Receiver<Event>) {
         let clock = Arc::clone(&self.carrier.clock);
         loop {
@@ -221,7 +222,7 @@ impl Actor {
                 },
                 changed = self.changes.changed() => match changed {
                     Ok(()) => self.look_again(),
-                    // The store is closed: nothing more can be kept.
+                    // The store is closed, so nothing more can be stored.
                     Err(_) => return,
                 },
                 () = clock.sleep(due - now) => {}
@@ -248,7 +249,7 @@ impl Actor {
         }
     }
 
-    /// Measures the links and notes who is lost, for the operator.
+    /// Measures the links and records lost peers, for the operator.
     fn observe(&mut self, now: Duration) {
         let control = self.conns.values().map(|conn| conn.link.measure(now));
         let blob = self.network.blob_links().into_iter().map(|link| link.measure(now));
@@ -282,10 +283,10 @@ impl Actor {
         }
     }
 
-    /// All that another site has is here, or on its way to the disk.
+    /// Records that everything another site has is stored here or queued for storage.
     pub(super) fn agrees(&mut self, now: Duration) {
         if self.site.store_failing_since().is_some() {
-            // What it lacks can't be kept.
+            // Missing records cannot be stored.
         } else if self.arriving.is_empty() {
             self.agreed = Some(now);
         } else {
@@ -293,7 +294,7 @@ impl Actor {
         }
     }
 
-    /// When this site last held all that another does.
+    /// The last time this site held everything that another site holds.
     fn agreed(&self) -> Option<Duration> {
         let agreed = self.agreed?;
         Some(self.site.store_failing_since().map_or(agreed, |since| agreed.min(since)))
@@ -383,7 +384,7 @@ impl Actor {
     }
 
     fn obey(&mut self, command: Command, now: Duration) {
-        // Whoever asked may have gone away.
+        // The caller may have gone away.
         match command {
             Command::Picture(reply) => drop(reply.send(self.picture(now))),
             Command::Figures(reply) => drop(reply.send(Arc::clone(&self.figures))),
@@ -405,7 +406,7 @@ impl Actor {
             Command::Has(record, reply) => drop(reply.send(self.shelf.has(&record))),
             Command::Farewell(reply) => {
                 self.conns.values().for_each(|conn| conn.link.close(CloseCode::STOPS));
-                // Who asked may wait no more.
+                // The caller may no longer be waiting.
                 let _ = reply.send(());
             }
         }
@@ -458,7 +459,7 @@ impl Actor {
 
     // Records.
 
-    /// The node has committed something: the roster may be another, and records may have been written here.
+    /// Handles a commit by the node, which may have changed the roster or written local records.
     fn look_again(&mut self) {
         self.renew_roster(self.now());
         if self.reading {
@@ -481,7 +482,7 @@ impl Actor {
         self.absences.keep(|peer| roster.place(peer).is_some());
         self.refused_by.retain(|peer| roster.place(peer).is_some());
         let ended: Vec<NodeKey> = self.conns.keys().filter(|peer| roster.place(peer).is_none()).copied().collect();
-        // Before the overlay hears of it: that would close the same links without telling the peers why.
+        // Do this before notifying the overlay, which would close the same links without giving the peers a reason.
         for peer in ended {
             self.network.drop_peer(&peer);
             self.close(&peer, CloseCode::DROPPED);
@@ -510,7 +511,7 @@ impl Actor {
         self.reading = false;
         let goes_on = place != self.place;
         self.place = place;
-        // The keeper reports the records that it stores, with their sender.
+        // The ingest task reports the records that it stores, with their sender.
         let own: Vec<RecordInfo> =
             some.iter().filter(|stored| !self.arriving.contains(&stored.notice.id)).copied().collect();
         self.on_shelf(&own, RecordArrival::Here, now);
@@ -549,7 +550,7 @@ impl Actor {
         }
     }
 
-    /// These are durable here: on the shelf, and on to the neighbours.
+    /// Adds durably stored records to the index and forwards them to the neighbours.
     fn on_shelf(&mut self, stored: &[RecordInfo], came: RecordArrival, now: Duration) {
         let mut notices = Vec::with_capacity(stored.len());
         for record in stored {

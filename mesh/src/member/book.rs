@@ -1,6 +1,7 @@
-//! Where peers may be found: what worked, what they say of themselves, what this site was told. Pure; owned by the actor.
+//! The address book: peer addresses that worked, that peers announced, or that this site was given. Pure; owned by the
+//! actor.
 //!
-//! Nothing here is trusted: whoever answers at an address has to prove its key. So a wrong entry costs a try.
+//! No entry is trusted: the node at an address must prove its key, so a wrong entry only costs a dial.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,22 +10,22 @@ use protocol::identity::NodeKey;
 
 use crate::endpoint::{MAX_TRIED, PeerAddress};
 
-/// Most peers whose addresses are kept.
+/// The maximum number of peers with stored addresses.
 const MAX_PEERS: usize = 4096;
 
-/// Most addresses of one peer.
+/// The maximum number of addresses per peer.
 const MAX_EACH: usize = MAX_TRIED;
 
 #[derive(Clone, Debug, Default)]
 struct Entry {
     /// The best first.
     addresses: Vec<PeerAddress>,
-    /// Where it says it is on this LAN.
+    /// The address it announced on this LAN.
     near: Option<PeerAddress>,
     used: Duration,
 }
 
-/// See the module.
+/// The known addresses of each peer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Book {
     entries: BTreeMap<NodeKey, Entry>,
@@ -32,7 +33,7 @@ pub(super) struct Book {
 }
 
 impl Book {
-    /// With what was kept.
+    /// Creates the book from stored addresses.
     pub(super) fn new(kept: Vec<(NodeKey, Vec<PeerAddress>)>) -> Self {
         let mut book = Self::default();
         for (peer, addresses) in kept {
@@ -42,10 +43,10 @@ impl Book {
         book
     }
 
-    /// The peer was met at this address.
+    /// Records a successful connection to the peer at this address.
     pub(super) fn worked(&mut self, peer: NodeKey, address: PeerAddress, now: Duration) {
         let entry = self.entry(peer, now);
-        // Tried first, and another was faster.
+        // The LAN address was tried first; drop it if another was faster.
         entry.near = entry.near.filter(|near| *near == address);
         if entry.addresses.first() != Some(&address) {
             entry.addresses.retain(|other| *other != address);
@@ -55,14 +56,14 @@ impl Book {
         }
     }
 
-    /// The peer is said to be at these addresses: they are tried after those that are known.
+    /// Adds reported addresses, to be tried after the known ones.
     pub(super) fn told(&mut self, peer: NodeKey, addresses: &[PeerAddress], now: Duration) {
         if addresses.is_empty() {
             return;
         }
         let entry = self.entry(peer, now);
         let new: Vec<PeerAddress> = addresses.iter().filter(|at| !entry.addresses.contains(at)).copied().collect();
-        // The last of many make room, never what worked.
+        // Evict from the end, but never the address that worked.
         entry.addresses.truncate(MAX_EACH.saturating_sub(new.len()).max(1));
         let has_new = !new.is_empty();
         entry.addresses.extend(new);
@@ -70,7 +71,7 @@ impl Book {
         self.changed |= has_new;
     }
 
-    /// The peer says that it is on this LAN: there it is tried first, until it is met elsewhere.
+    /// Records the peer's LAN address, which is tried first until the peer is reached elsewhere.
     pub(super) fn near(&mut self, peer: NodeKey, address: PeerAddress, now: Duration) {
         self.entry(peer, now).near = Some(address);
     }
@@ -85,19 +86,19 @@ impl Book {
         entry
     }
 
-    /// Where to try, the best first.
+    /// Returns the addresses to try, best first.
     pub(super) fn of(&self, peer: &NodeKey) -> Vec<PeerAddress> {
         let Some(entry) = self.entries.get(peer) else { return Vec::new() };
         let others = entry.addresses.iter().copied().filter(|address| Some(*address) != entry.near);
         entry.near.into_iter().chain(others).take(MAX_EACH).collect()
     }
 
-    /// All of it, when it changed since it was asked for last.
+    /// Returns all entries if any changed since the last call.
     pub(super) fn take_changes(&mut self) -> Option<Vec<(NodeKey, Vec<PeerAddress>)>> {
         std::mem::take(&mut self.changed).then(|| self.all())
     }
 
-    /// All of it.
+    /// Returns all entries.
     pub(super) fn all(&self) -> Vec<(NodeKey, Vec<PeerAddress>)> {
         self.entries.iter().map(|(peer, entry)| (*peer, entry.addresses.clone())).collect()
     }

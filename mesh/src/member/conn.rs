@@ -1,7 +1,7 @@
-//! The tasks of one control link: what is written to it, what is read from it. The actor decides, these carry.
+//! The reader and writer tasks of one control link. They only move data; the actor decides.
 //!
-//! A [`Conn`] is owned by the actor; dropped, its writers end, and with the last hold on the link the link. Readers wait
-//! while the actor is behind, so a peer that says too much is slowed down by its own link's windows.
+//! The actor owns each [`Conn`]. Dropping it ends its writers, and the link closes with its last reference. Readers
+//! wait while the actor is behind, so flow control slows down a peer that sends too much.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,25 +25,25 @@ use crate::link::{CloseCode, Exchange, Link, LinkTransport, Recv, Send};
 use crate::ports::{PeerTerms, RecordStore, Services};
 use crate::tasks::Tasks;
 
-/// Most frames that wait for a stream.
+/// The maximum number of frames queued for a stream.
 const QUEUE: usize = 256;
 
-/// Most parts of a reconciliation that wait for its stream.
+/// The maximum number of reconciliation parts queued for a stream.
 const MEET_QUEUE: usize = 1024;
 
-/// Most exchanges of a peer that the node serves at once.
+/// The maximum number of concurrent exchanges that the node serves for a peer.
 const MAX_SERVED: usize = 8;
 
-/// The same for a blob link, and for a control link, which replaces it when the peer can't dial this site.
+/// The same limit for a blob link, and for a control link, which replaces it when the peer can't dial this site.
 const MAX_SERVICES: usize = 64;
 
-/// How long the node may serve one.
+/// The timeout for serving one exchange.
 pub(super) const SERVE_TIME: Duration = Duration::from_secs(300);
 
 /// Records loaded at once for a reconciliation.
 const LOADED: usize = 64;
 
-/// Which connection, of all there ever were.
+/// A connection ID, never reused.
 pub(super) type ConnId = u64;
 
 /// A control link in use.
@@ -51,32 +51,32 @@ pub(super) type ConnId = u64;
 pub(super) struct Conn {
     pub(super) id: ConnId,
     pub(super) link: Link,
-    /// Since when, by the monotonic clock.
+    /// The start time, by the monotonic clock.
     pub(super) since: Duration,
     pub(super) talk: mpsc::Sender<Bytes>,
     pub(super) cast: mpsc::Sender<Bytes>,
     pub(super) urgent: mpsc::Sender<Bytes>,
-    /// Until when ordinary records of the peer are not read.
+    /// The time until which reading the peer's ordinary records is paused.
     pub(super) pause: watch::Sender<Duration>,
-    /// How often it may still bring this site together with others.
+    /// The rate limits for the peer's introductions.
     pub(super) introductions: Introductions,
-    /// When QUIC is tried again, if this is not by QUIC, and how long after that.
+    /// For a non-QUIC link: the time of the next QUIC attempt, and the delay after it.
     pub(super) quic: (Duration, Duration),
     pub(super) declines: Declines,
-    /// The peer's places in the keeper's queue, for broadcast and for reconciliation.
+    /// The peer's slots in the ingest queue, for broadcast and for reconciliation.
     pub(super) pushed: Arc<Semaphore>,
     reconciled: Arc<Semaphore>,
 }
 
-/// What is to go out on the stream of a reconciliation.
+/// An outgoing item on a reconciliation stream.
 #[derive(Debug)]
 pub(super) enum Out {
     Frame(ReconcileFrame),
-    /// Records, and word to the actor when they have left.
+    /// Records; the actor is notified once they are sent.
     Records(u8, ScopeId, Vec<Item>),
 }
 
-/// What tasks of connections need.
+/// The dependencies of connection tasks.
 #[derive(Clone)]
 pub(super) struct Carrier {
     pub(super) store: Arc<dyn RecordStore>,
@@ -91,7 +91,7 @@ pub(super) struct Carrier {
 }
 
 impl Carrier {
-    /// Takes a control link into use.
+    /// Starts the tasks of a control link.
     pub(super) fn start(&self, id: ConnId, link: Link, since: Duration) -> Conn {
         let (talk, for_talk) = mpsc::channel(QUEUE);
         let (cast, for_cast) = mpsc::channel(QUEUE);
@@ -125,7 +125,7 @@ impl Carrier {
         }
     }
 
-    /// Takes a link that is for the node's services alone: one for blobs, or one to renew over.
+    /// Serves a link that is only for the node's services: a blob link or a renewal link.
     pub(super) fn serve_only(&self, link: Link, terms: PeerTerms) {
         let carrier = self.clone();
         self.tasks.spawn("services to a peer", async move {
@@ -142,7 +142,7 @@ impl Carrier {
     }
 
     async fn serve(&self, link: &Link, terms: PeerTerms, exchange: Exchange, served: &Arc<Semaphore>) {
-        // Those above wait, and with them whatever else the peer begins.
+        // Exchanges over the limit wait, and so do all later ones from this peer.
         let place = tokio::select! {
             place = Arc::clone(served).acquire_owned() => place,
             _ = link.closed() => return,
@@ -160,7 +160,7 @@ impl Carrier {
         });
     }
 
-    /// Everything the peer begins, until the link ends.
+    /// Accepts the peer's exchanges until the link ends.
     async fn accept(self, id: ConnId, link: Link, pause: watch::Receiver<Duration>, places: Arc<Semaphore>) {
         let peer = link.peer();
         let served = Arc::new(Semaphore::new(MAX_SERVED));
@@ -174,7 +174,7 @@ impl Carrier {
             if let Some((_, stream)) = stream.into_iter().find(|(known, _)| head == *known) {
                 let place = &mut said[stream as usize];
                 if std::mem::replace(place, true) {
-                    // One of each is enough for anybody.
+                    // A peer needs only one stream of each kind.
                     link.close(CloseCode::TOO_MANY);
                     break;
                 }
@@ -209,7 +209,7 @@ impl Carrier {
             } else if let Some(request) = NatRequest::of(&head) {
                 nat.answer(request, exchange);
             } else if is_about_blobs(&head) {
-                // Who can't be dialled asks over the link it dialled, and is asked over it.
+                // A peer that cannot be dialled uses its own link for requests in both directions.
                 blobs.answer(exchange);
             } else {
                 self.serve(&link, PeerTerms::Full, exchange, &services).await;
@@ -293,7 +293,7 @@ impl Carrier {
                             RecordArrival::Reconciled(peer)
                         };
                         let Ok(_place) = Arc::clone(&places).acquire_owned().await else { return };
-                        // First, or the store's own word of them may be taken for something written here.
+                        // Report them first, or the store's notification could be mistaken for a local write.
                         let ids = parcels.iter().map(|(parcel, _)| parcel.id()).collect();
                         if self.events.send(Event::MeetRecords(which, ids)).await.is_err()
                             || self.keeper.send(Job { from: peer, came, parcels, _place }).await.is_err()
@@ -342,11 +342,11 @@ impl Carrier {
                 }
             }
         }
-        // It said all it had to; whether the peer hears the end of it is the peer's affair.
+        // Everything was sent; it does not matter whether the peer receives the end of the stream.
         let _ = send.finish().await;
     }
 
-    /// Records of the broadcast, put together and sent: those the peer may hold.
+    /// Loads and sends those broadcast records that the peer may hold.
     pub(super) fn push(&self, conn: &Conn, records: Vec<protocol::record::RecordId>, urgent: bool) {
         let (carrier, peer) = (self.clone(), conn.link.peer());
         let queue = if urgent { conn.urgent.clone() } else { conn.cast.clone() };
@@ -376,7 +376,7 @@ fn scope_of(sheet: &EncodedRecord) -> Option<ScopeId> {
     UnverifiedRecord::parse(sheet.record.clone()).ok().map(|parcel| parcel.scope())
 }
 
-/// In messages that fit.
+/// Groups records into messages within the size limit.
 fn grouped(sheets: Vec<EncodedRecord>) -> Vec<Vec<EncodedRecord>> {
     let (mut groups, mut size) = (Vec::<Vec<EncodedRecord>>::new(), 0);
     for sheet in sheets {
@@ -400,7 +400,7 @@ fn parcels(bytes: &[u8]) -> Option<Vec<(UnverifiedRecord, Option<Vec<u8>>)>> {
     sheets.into_iter().map(|sheet| Some((UnverifiedRecord::parse(sheet.record).ok()?, sheet.value))).collect()
 }
 
-/// Writes what is queued, on a stream that is opened with the first of it.
+/// Writes queued frames to a stream that is opened for the first one.
 async fn write(link: Link, head: &'static [u8], mut queue: mpsc::Receiver<Bytes>) {
     let Some(first) = queue.recv().await else { return };
     let opened = tokio::select! {
@@ -411,7 +411,7 @@ async fn write(link: Link, head: &'static [u8], mut queue: mpsc::Receiver<Bytes>
     let mut next = Some(first);
     while let Some(frame) = next {
         if let Err(broken) = send.send(frame).await {
-            // A stream that can't go on is of no use to either side, nor is the link.
+            // A broken stream makes the link useless to both sides.
             return link.close(broken.code());
         }
         next = queue.recv().await;

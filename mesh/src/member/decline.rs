@@ -1,7 +1,7 @@
-//! Sites tell each other which records they decline, so that reconciliation does not send those again and again.
+//! Statements of the records that a site declines, so that reconciliation does not keep resending them.
 //!
-//! Nothing is sent until a site declines something. The peer answers with a statement of its own, which shows that it
-//! knows the stream; version 0.2 drops it. Statements only save traffic: the keeper enforces the limits.
+//! Nothing is sent until a site declines something. The peer answers with its own statement, which shows that it
+//! supports the stream; version 0.2 drops it. Statements only save traffic: record ingestion enforces the limits.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,17 +21,17 @@ use super::usage::{Limited, RecordLimitState, weight};
 use super::{Event, wire};
 use crate::link::{Exchange, Link};
 
-/// Most accounts in a statement.
+/// The maximum number of accounts in a statement.
 const MAX_ACCOUNTS: usize = 1024;
 
-/// Most bytes of a statement.
+/// The maximum size of a statement in bytes.
 const MAX_STATEMENT: usize = 36 * 1024;
 
-/// The horizon is rounded up to so many milliseconds, and credit down to this weight, so statements seldom change.
+/// The horizon is rounded up to this many milliseconds, and credit down to this weight, so statements seldom change.
 const HORIZON_STEP: u64 = 60_000;
 const CREDIT_STEP: u64 = 16 * 1024;
 
-/// What a site declines. Each statement replaces the one before.
+/// A statement of the records that a site declines. It replaces the previous one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Declined {
     horizon: Option<Horizon>,
@@ -71,8 +71,8 @@ pub(super) struct Declines {
 impl Declines {
     /// The records that a reconciliation over this connection leaves out.
     ///
-    /// The side that begins chooses the accounts: those that are full there. So a flood can't crowd out other records,
-    /// and a peer that still has room gets the flood's share when it begins itself.
+    /// The initiator chooses the accounts: those that are full there. So a flood can't crowd out other records, and a
+    /// peer that still has space gets the flood's share when it initiates.
     pub(super) fn omitted(&self, initiator: ExchangeInitiator, limited: &Limited) -> OmittedRecords {
         let Some(heard) = &self.heard else { return OmittedRecords::default() };
         OmittedRecords {
@@ -87,7 +87,7 @@ fn full_accounts(limited: &Limited) -> BTreeSet<AuthorAccount> {
 }
 
 impl Actor {
-    /// Finds who is at a limit, logs changes, and tells the peers.
+    /// Finds the authors at a limit, logs changes, and notifies the peers.
     pub(super) fn tick_limits(&mut self, now: Duration) {
         let mut limited = self.usage.limited(&*self.roster, now);
         if self.conns.values().filter_map(|conn| conn.declines.heard.as_ref()).any(|heard| heard.credit.is_some())
@@ -182,7 +182,7 @@ async fn write(link: Link, mut statements: watch::Receiver<Declined>) {
     }
 }
 
-/// Hands a peer's statements to the actor.
+/// Forwards a peer's statements to the actor.
 pub(super) async fn read(id: ConnId, peer: NodeKey, exchange: Exchange, events: mpsc::Sender<Event>) {
     let Exchange { mut recv, send: _keep, .. } = exchange;
     while let Ok(Some(frame)) = recv.next_within(MAX_STATEMENT).await {

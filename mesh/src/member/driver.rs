@@ -22,7 +22,7 @@ use super::usage::Limited;
 use super::{CandidateGround, Event, Stream, Which, wire};
 use crate::link::CloseCode;
 
-/// Most sites that are lost and asked for a blob all the same, after all others.
+/// The maximum number of lost sites that are still asked for a blob, after all others.
 const MAX_LOST: usize = 4;
 
 /// The pause of the broadcast to a peer whose queue is filling up.
@@ -75,7 +75,7 @@ impl Actor {
         }
     }
 
-    /// A frame of one of a peer's three streams.
+    /// Handles a frame from one of a peer's three streams.
     pub(super) fn heard(&mut self, peer: NodeKey, stream: Stream, frame: &Bytes, now: Duration) {
         match stream {
             Stream::Talk => match wire::read_talk(frame) {
@@ -93,7 +93,7 @@ impl Actor {
             SiteEffect::Violation(peer, why) => self.blame(peer, why),
             SiteEffect::Remember(passive) => self.remember_peers(passive),
             SiteEffect::Gossip(to, topic, bytes) => {
-                // A message that finds no room is soft state, or is asked for again.
+                // A message dropped at a full queue is soft state, or is requested again.
                 self.queue(&to, |conn| &conn.talk, wire::talk(topic, &bytes));
             }
             SiteEffect::Broadcast(to, bytes) => {
@@ -158,7 +158,7 @@ impl Actor {
         }
     }
 
-    /// The sites that are said to have any of these, best first; then neighbours that may hold the scope.
+    /// Returns the sites reported to have any of these blobs, best first, then neighbours that may hold the scope.
     pub(super) fn candidates(
         &self,
         scope: ScopeId,
@@ -175,11 +175,11 @@ impl Actor {
             }
         };
         self.conns.keys().for_each(|peer| add(*peer, CandidateGround::Connected));
-        // Of small meshes every site that is there, whether anything is heard of its holdings or not.
+        // In a small mesh, add every live site, even if its holdings are unknown.
         let few = roster.count().min(64);
         let present = (0..few).filter_map(|number| roster.nth(number)).filter(|peer| fresh(peer));
         present.for_each(|peer| add(peer, CandidateGround::Present));
-        // Some that were lost may be back, and have not said so yet.
+        // Some lost sites may be back without having announced it yet.
         let lost = (0..few).filter_map(|number| roster.nth(number)).filter(|peer| self.site.presence.is_lost(peer));
         lost.take(MAX_LOST).for_each(|peer| add(peer, CandidateGround::Lost));
         best

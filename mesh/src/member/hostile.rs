@@ -1,5 +1,5 @@
-//! Neighbours that say the same again, say it in the wrong order, or have others dial: on the scene of
-//! [`super::stories`], which has those about records and rights.
+//! Tests with neighbours that replay or reorder messages, or make other sites dial. They use the fixture of
+//! [`super::stories`], which has the tests of records and rights.
 
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt as _;
@@ -26,7 +26,7 @@ use crate::stage::{settled, soon};
 async fn two_sites_behind_nats_meet_when_a_neighbour_introduces_them() {
     let scene = Scene::with_nats(3, 0, &[(0, 1)]).await;
     scene.within(Duration::from_secs(300), |scene| scene.are_linked(0, 1)).await;
-    // Without a neighbour both know where the other says it is, dial, and get nowhere.
+    // Without a common neighbour, both dial the other's announced address and fail.
     let scene = Scene::with_nats(2, 0, &[(0, 1)]).await;
     scene.pass(Duration::from_secs(60)).await;
     assert!(!scene.are_linked(0, 1) && !scene.dials(0, 1).is_empty());
@@ -42,7 +42,7 @@ async fn where_a_site_is_seen_the_others_learn() {
     assert!(status.fields.addresses.contains(&seen), "{:?}", status.fields.addresses);
 }
 
-/// Asks something about the way, and waits for the end of the answer.
+/// Sends a connectivity request and waits for the end of the response.
 async fn ask(link: &Link, head: &[u8], question: Vec<u8>) -> Vec<PeerAddress> {
     let (mut send, mut recv) = soon(link.open(head)).await.unwrap();
     send.send(Bytes::from(question)).await.unwrap();
@@ -114,7 +114,7 @@ async fn what_is_said_again_changes_nothing() {
     let held = scene.record(1, open(), b"value", Duration::ZERO);
     give(&scene, vec![EncodedRecord::of(&held)]).await;
     let records = scene.stores[0].scopes();
-    // Recorded, and sent a hundred times, by another as well.
+    // Replayed a hundred times, also by another peer.
     give(&scene, vec![EncodedRecord::of(&held); 100]).await;
     assert_eq!((scene.stores[0].scopes(), records.len()), (records, 1));
     assert_eq!(scene.blamed(0, 1).await, None, "it happens to honest sites all the time");
@@ -130,7 +130,7 @@ async fn who_was_away_hears_of_trust_before_anything_that_rests_on_it() {
         let held = scene.record(0, scope, &[1; 40], Duration::ZERO);
         scene.stores[0].put(held);
     }
-    // The broadcast of all this is over before the other comes back.
+    // The broadcast ends before the other site comes back.
     scene.pass(Duration::from_secs(60)).await;
     scene.start(1, Guards::default()).await;
     scene.within(Duration::from_secs(300), |scene| scene.stores[1].ids().len() == 400).await;
@@ -141,7 +141,7 @@ async fn who_was_away_hears_of_trust_before_anything_that_rests_on_it() {
 
 #[test]
 fn nothing_that_is_read_can_be_nested() {
-    // Each byte opens another level, wherever there are levels; a reader that went along would run out of stack.
+    // Each byte adds a nesting level where the type allows it; a recursive decoder would overflow the stack.
     for byte in 0..=u8::MAX {
         let bytes = Bytes::from(vec![byte; wire::MAX_PART]);
         if let Some(ReconcileFrame::Records(records)) = ReconcileFrame::decode(&bytes) {
@@ -152,7 +152,7 @@ fn nothing_that_is_read_can_be_nested() {
     }
 }
 
-/// As no message is: it contains itself.
+/// A recursive type, unlike any real message.
 #[derive(Serialize, Deserialize)]
 enum Nested {
     End,
@@ -164,7 +164,7 @@ fn a_message_that_contained_itself_would_end_the_process() {
     const READER: &str = "PORTOLAN_TEST_READER";
     let levels = |count: usize| [vec![1; count], vec![0]].concat();
     if std::env::var_os(READER).is_some() {
-        // As long as a part may be: the stack ends before it does.
+        // At the maximum size of a part, the stack overflows before the input ends.
         drop(canonical::decode::<Nested>(&levels(wire::MAX_PART - 1)));
         return;
     }

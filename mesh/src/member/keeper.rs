@@ -1,7 +1,8 @@
-//! Records on their way in: checked, then kept, then told of. One task, one queue; who fills it waits.
+//! Ingestion of incoming records: validates, stores, then reports them. One task with one queue; producers wait when it
+//! is full.
 //!
-//! Owns the records whose time has not come: they wait here, outside the set, and are gone with the process; reconciliation
-//! brings them again. Nothing is delivered that is not durable.
+//! Owns the records dated in the future. They wait in memory, outside the record set, and are lost with the process;
+//! reconciliation brings them again. Only durable records are delivered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,54 +21,54 @@ use super::usage::AuthorUsage;
 use crate::guard::{Guard, Guards};
 use crate::ports::{RecordInfo, RecordStore};
 
-/// Most batches that wait to be kept.
+/// The maximum number of batches queued for storage.
 pub(super) const QUEUE: usize = 128;
 
-/// Most of them from one peer's broadcast, and from its reconciliations: no peer can fill the queue.
+/// The per-peer queue limits for broadcast and for reconciliation, so that no peer can fill the queue.
 pub(super) const PUSHED: usize = 64;
 pub(super) const RECONCILED: usize = 32;
 
-/// Signatures checked in one go, before other tasks have their turn.
+/// The number of signatures verified before yielding to other tasks.
 const CHECKED: usize = 64;
 
-/// Most records kept in one go.
+/// The maximum number of records stored in one commit.
 const BATCH: usize = 1024;
 
-/// Most records that wait for their time; more come again by reconciliation.
+/// The maximum number of deferred records; further ones arrive again by reconciliation.
 const MAX_WAITING: usize = 4096;
 
-/// The largest record that waits, in bytes.
+/// The maximum size of a deferred record in bytes.
 const MAX_WAITING_SIZE: u32 = 8 * 1024;
 
-/// Records as they came.
+/// A batch of received records.
 #[derive(Debug)]
 pub(super) struct Job {
-    /// Who sent them.
+    /// The sender.
     pub(super) from: NodeKey,
-    /// How.
+    /// The channel by which they arrived.
     pub(super) came: RecordArrival,
-    /// With the values that came along.
+    /// The records, with any values sent along.
     pub(super) parcels: Vec<(UnverifiedRecord, Option<Vec<u8>>)>,
-    /// The sender's place in the queue.
+    /// The sender's slot in the queue.
     pub(super) _place: OwnedSemaphorePermit,
 }
 
-/// What became of them.
+/// The result of ingesting a batch.
 #[derive(Debug)]
 pub(super) struct Outcome {
     pub(super) from: NodeKey,
     pub(super) came: RecordArrival,
-    /// Durable here from now on, or from before.
+    /// The records that are durable here, including those stored earlier.
     pub(super) kept: Vec<RecordInfo>,
-    /// Not kept, for now or for ever.
+    /// The records that were not stored, temporarily or permanently.
     pub(super) refused: Vec<RecordId>,
-    /// The sender did wrong.
+    /// The sender's protocol violation, if any.
     pub(super) wrong: Option<&'static str>,
-    /// What waits now, when that changed.
+    /// The deferred records, if that set changed.
     pub(super) waiting: Option<WaitingRecords>,
-    /// The store took nothing.
+    /// Whether the store failed to write the batch.
     pub(super) failed: bool,
-    /// A record was too far ahead to be taken now.
+    /// Whether a record was dated too far ahead to be accepted now.
     pub(super) is_ahead: bool,
 }
 
@@ -86,17 +87,17 @@ impl Outcome {
     }
 }
 
-/// Jobs while they are taken.
+/// The jobs being ingested together.
 struct Taking {
     roster: Arc<dyn Roster + Send + Sync>,
     usage: AuthorUsage,
-    /// By the monotonic clock.
+    /// The start time, by the monotonic clock.
     began: Duration,
-    /// One for each job that was begun.
+    /// One outcome per started job.
     outcomes: Vec<Outcome>,
-    /// What is to be kept, and for which outcome.
+    /// The records to store, each with the index of its outcome.
     good: Vec<(usize, StoredRecord)>,
-    /// What this site may not hold, or can't tell, as far as was known when it was checked.
+    /// The records that this site may not hold, or could not decide on, at the time of the check.
     doubtful: Vec<(usize, StoredRecord, Timeliness)>,
 }
 
@@ -106,10 +107,10 @@ impl Taking {
         Self { roster, usage, began, outcomes: Vec::new(), good: Vec::new(), doubtful: Vec::new() }
     }
 
-    /// Keeps what was found good and is within its author's limits, and says so in the outcomes.
+    /// Stores the valid records that are within their authors' limits, and updates the outcomes.
     async fn keep(&mut self, store: &dyn RecordStore) {
         let mut rest = std::mem::take(&mut self.good);
-        // A second look: the first may have stored a grant or a verdict that makes room, or met duplicates.
+        // Try twice: the first pass may have stored a grant or a revocation that frees quota, or found duplicates.
         for _ in 0..2 {
             let offered = rest.iter().map(|(number, held)| (self.outcomes[*number].from, RecordInfo::of(held)));
             let mut fits = self.usage.admit(offered, &*store.roster(), self.began).into_iter();
@@ -151,7 +152,7 @@ impl Taking {
         }
     }
 
-    /// Of the job that was begun last.
+    /// Refuses a record of the latest job.
     fn refuse(&mut self, id: RecordId, wrong: Option<&'static str>) {
         if let Some(last) = self.outcomes.last_mut() {
             last.refused.push(id);
@@ -160,7 +161,7 @@ impl Taking {
     }
 }
 
-/// See the module.
+/// The task that validates and stores incoming records.
 pub(super) struct Keeper {
     pub(super) store: Arc<dyn RecordStore>,
     pub(super) clock: Arc<dyn Clock>,
@@ -170,7 +171,7 @@ pub(super) struct Keeper {
     pub(super) waiting: BTreeMap<Item, Early>,
 }
 
-/// A record whose time has not come.
+/// A deferred record, dated in the future.
 #[derive(Debug)]
 pub(super) struct Early {
     from: NodeKey,
@@ -178,7 +179,7 @@ pub(super) struct Early {
 }
 
 impl Keeper {
-    /// Runs until its queue is dropped, or nobody listens any more.
+    /// Runs until its job queue or its outcome channel is closed.
     pub(super) async fn run<E: From<Outcome>>(mut self, tell: mpsc::Sender<E>) {
         loop {
             let wait = self.next_due();
@@ -219,7 +220,7 @@ impl Keeper {
         Duration::from_millis(wait.map_or(60_000, |at| at.saturating_sub(now).clamp(1, 60_000)))
     }
 
-    /// Keeps what was checked, and meanwhile checks what waits: the disk and a processor work at the same time.
+    /// Stores a validated batch while validating the next, so that disk and CPU work in parallel.
     async fn keep_and_check(&mut self, mut taking: Taking) -> (Vec<Outcome>, Option<Taking>) {
         let (store, next) = (Arc::clone(&self.store), self.jobs.try_recv().ok());
         let ((), next) = tokio::join!(taking.keep(&*store), async {
@@ -235,8 +236,7 @@ impl Keeper {
         (taking.outcomes, next)
     }
 
-    /// Checks a job, and with it as many of those that wait as make up a batch: one commit costs about as much as
-    /// another, whatever is in it.
+    /// Validates a job, plus queued jobs up to a full batch, because a commit costs about the same at any size.
     async fn check(&mut self, first: Job) -> Taking {
         let mut taking = Taking::new(self);
         let (mut job, mut records) = (Some(first), 0);
@@ -270,7 +270,7 @@ impl Keeper {
         parcels.iter().map(read).collect()
     }
 
-    /// Decides of a record that is its author's own whether it is kept, now or later.
+    /// Decides whether a record with a valid signature is stored, deferred or refused.
     fn sort(&mut self, record: Record, value: Option<Vec<u8>>, taking: &mut Taking) {
         let (id, number) = (record.id(), taking.outcomes.len() - 1);
         match self.judge(&record, value.as_deref()) {
@@ -300,7 +300,7 @@ impl Keeper {
         outcome.is_ahead = true;
     }
 
-    /// Looks again at what this site may not hold: what was kept since may have given it the right, or the scope its name.
+    /// Rechecks the doubtful records: those stored since may have granted the right or named the scope.
     async fn settle(&mut self, taking: &mut Taking) {
         if taking.doubtful.is_empty() {
             return;
@@ -313,7 +313,8 @@ impl Keeper {
             }
             let outcome = &mut taking.outcomes[number];
             outcome.refused.push(held.record.id());
-            // What this site may not hold, nobody who knows it would offer. Whose name is not here is left for later.
+            // A peer that knows this site would not offer a record that it may not hold. A record whose name is not
+            // known here yet is left for later.
             if !taking.roster.may_hold(&taking.roster.me(), &held.record.scope()) {
                 outcome.wrong.get_or_insert("a record of a scope this site may not hold");
             }
@@ -322,7 +323,7 @@ impl Keeper {
     }
 
     fn judge(&self, record: &Record, value: Option<&[u8]>) -> Result<Timeliness, &'static str> {
-        // Who does not hold the value any more sends none; another one is a lie.
+        // A sender that no longer holds the value omits it; a different value is a violation.
         if value.is_some() && record.check_value(value).is_err() && self.guards.has(Guard::Value) {
             return Err("a record whose value does not match its hash");
         }
@@ -346,7 +347,7 @@ impl Keeper {
         Arc::new(named)
     }
 
-    /// Keeps those whose time has come.
+    /// Stores the deferred records that are now due.
     async fn due(&mut self) -> Vec<Outcome> {
         let now = self.clock.now();
         let mut by_sender: BTreeMap<NodeKey, Vec<StoredRecord>> = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! Limits on an author's records, and what sites do not send twice: on the scene of [`super::stories`].
+//! Tests of the limits on an author's records, and that declined records are not resent. They use the fixture of
+//! [`super::stories`].
 
 use std::time::Duration;
 
@@ -32,7 +33,7 @@ impl Scene {
         (0..count).map(one).collect()
     }
 
-    /// Lets 130 s pass, in which each site begins at least two reconciliations; how many records were sent.
+    /// Advances 130 s, in which each site starts at least two reconciliations. Returns the number of records sent.
     async fn meetings(&self) -> usize {
         let sent = || self.stores.iter().map(|store| store.sent()).sum::<usize>();
         let before = sent();

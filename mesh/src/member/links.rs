@@ -16,10 +16,10 @@ use crate::hello::{AdmittedPeer, HelloError};
 use crate::link::{Lane, Link, LinkTransport};
 use crate::tasks::Tasks;
 
-/// Most links kept open for later use.
+/// The maximum number of links kept open for reuse.
 const MAX_LINKS: usize = 64;
 
-/// How long an unused link stays.
+/// The idle time after which a cached link is dropped.
 const LINK_STAYS: Duration = Duration::from_secs(60);
 
 /// The head start of the direct dial and the introduction over a fallback.
@@ -110,13 +110,13 @@ impl MeshMember {
         self.dials.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A link for bulk and for the node's services to a peer: the one there is, or a new one.
+    /// Returns a cached or new link to a peer, for bulk data and the node's services.
     ///
     /// A peer that no dial reaches within three seconds gets a fallback: its control link, or else a circuit through a
     /// common neighbour ([`LinkTransport::Relay`]). A direct link replaces the fallback as soon as there is one.
     ///
-    /// Whoever wants one while it is dialled waits for the same: a site keeps few links to a peer, and closes the oldest
-    /// for one more, whatever is under way on it.
+    /// Concurrent callers share one dial, because a site keeps few links to a peer and closes the oldest for a new one,
+    /// even during a transfer.
     pub async fn link(&self, peer: NodeKey) -> Result<Link, HelloError> {
         if let Some(link) = self.known_link(peer) {
             return Ok(link);
@@ -166,7 +166,7 @@ impl MeshMember {
     }
 
     async fn new_link(&self, peer: NodeKey) -> Result<Link, HelloError> {
-        // One may have come since it was looked for.
+        // A link may have been cached since the last check.
         if let Some(link) = self.known_link(peer) {
             return Ok(link);
         }
@@ -190,7 +190,7 @@ impl MeshMember {
         };
         let link = match outcome {
             Ok(link) => link,
-            // The peer has answered, and would say the same through a circuit.
+            // The peer has refused, and would do the same through a circuit.
             Err(why @ (HelloError::RefusedByPeer(_) | HelloError::NotAdmitted(_))) => {
                 return self.connected(peer).await.ok_or(why);
             }
@@ -200,7 +200,8 @@ impl MeshMember {
         Ok(link)
     }
 
-    /// A peer behind a NAT may have dialled this site, and its control link carries exchanges as well. Else a circuit.
+    /// Returns the peer's control link, or else a circuit. A peer behind a NAT may have dialled this site, and its
+    /// control link carries exchanges too.
     async fn fallback(&self, peer: NodeKey) -> Option<Link> {
         match self.ask(|reply| Command::Way(peer, reply)).await? {
             (Some(control), _) => Some(control),
@@ -208,8 +209,8 @@ impl MeshMember {
         }
     }
 
-    /// A link for one question that is not worth any disturbance: an open one, or a new one that closes when it is dropped.
-    /// It uses up no introduction, and is not dialled while it would push another link out of its place.
+    /// Returns a link for one low-priority request: an open one, or a new one that closes on drop. It uses no
+    /// introduction, and is not dialled if it would displace another link.
     pub async fn link_for_question(&self, peer: NodeKey) -> Result<Link, HelloError> {
         let (control, way) = self.ask(|reply| Command::Way(peer, reply)).await.ok_or(HelloError::Busy)?;
         if let Some(link) = control.or_else(|| self.links.peek(&peer)) {
@@ -223,7 +224,7 @@ impl MeshMember {
         granted(self.network.dial(peer, way.addresses, Lane::Blob).await?)
     }
 
-    /// A link gave no answer: the next one who asks for a link to that peer gets another. Who uses it may go on.
+    /// Evicts an unresponsive link from the cache, so that the next caller gets a new one. Current users may continue.
     pub fn doubt(&self, link: &Link) {
         self.links.lock().retain(|_, cached| !cached.link.is(link));
     }

@@ -1,7 +1,7 @@
-//! Where peers see this site: what a NAT made of its address. Pure; owned by the actor.
+//! This site's external addresses, as peers observe them through a NAT. Pure; owned by the actor.
 //!
-//! A peer's word may be a lie, and would have others dial whom the peer likes. So an address counts when several say the
-//! same, and only as long as they are connected.
+//! A peer could lie to make others dial an address of its choice. An address therefore counts only if several peers
+//! report it, and only while they are connected.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,13 +11,13 @@ use protocol::identity::NodeKey;
 use crate::endpoint::PeerAddress;
 use crate::guard::{Guard, Guards};
 
-/// How many have to say it.
+/// The number of peers that must report an address.
 pub(super) const SEVERAL: usize = 2;
 
-/// Most addresses believed: one within the region and one beyond.
+/// The maximum number of accepted addresses: one within the region and one outside.
 const MAX_SEEN: usize = 2;
 
-/// What each connected peer says.
+/// The address that each connected peer reports.
 #[derive(Debug, Default)]
 pub(super) struct Mirror {
     said: BTreeMap<NodeKey, SocketAddr>,
@@ -29,19 +29,19 @@ impl Mirror {
         Self { said: BTreeMap::new(), guards }
     }
 
-    /// A connected peer sees this site there.
+    /// Records the address at which a connected peer sees this site.
     pub(super) fn heard(&mut self, by: NodeKey, at: SocketAddr) {
         if at.port() != 0 && !at.ip().is_unspecified() && !at.ip().is_multicast() {
             self.said.insert(by, at);
         }
     }
 
-    /// The peer left.
+    /// Removes the report of a disconnected peer.
     pub(super) fn forget(&mut self, peer: &NodeKey) {
         self.said.remove(peer);
     }
 
-    /// Where this site may be found, as far as that can be believed; what most say first.
+    /// Returns the confirmed addresses of this site, most reported first.
     pub(super) fn seen(&self) -> Vec<PeerAddress> {
         let mut counts: BTreeMap<SocketAddr, usize> = BTreeMap::new();
         self.said.values().for_each(|at| *counts.entry(*at).or_default() += 1);

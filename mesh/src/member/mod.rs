@@ -1,9 +1,9 @@
-//! A site that takes part in its mesh: the machines of `protocol`, driven by one task that owns them.
+//! A running member of a mesh: the state machines of `protocol`, driven by one task that owns them.
 //!
-//! [`MeshMember`] is the handle of the node. Behind it: the actor, which hands what happens to the machines and carries
-//! out what they decide; the tasks of each connection (`conn`), which read and write and decide nothing; the keeper,
-//! which checks and keeps records before anybody hears of them. What is durable is the node's
-//! ([`crate::ports::RecordStore`]); all else here is made anew at each start.
+//! [`MeshMember`] is the node's handle. Behind it, the actor passes events to the machines and carries out their
+//! effects; the tasks of each connection (`conn`) only read and write; and the ingest task validates and stores records
+//! before they are announced. All durable state belongs to the node ([`crate::ports::RecordStore`]); everything else is
+//! rebuilt at each start.
 
 mod absence;
 mod actor;
@@ -61,13 +61,13 @@ pub use nat::{PortMapping, Reachability};
 use reach::{Guide, Way};
 pub use usage::RecordLimitState;
 
-/// How long [`MeshMember::stop`] waits for tasks to see that it is over.
+/// The time [`MeshMember::stop`] waits for tasks to notice the shutdown.
 const FAREWELL: Duration = Duration::from_secs(3);
 
-/// Events that wait for the actor; whoever has more waits.
+/// The capacity of the actor's event queue; senders wait when it is full.
 const EVENTS: usize = 1024;
 
-/// The way to other sites: the endpoint, or a stand-in in tests.
+/// The connectivity to other sites: the endpoint, or a fake in tests.
 pub trait Network: Debug + Send + Sync + 'static {
     /// See [`Endpoint::dial`].
     fn dial(&self, peer: NodeKey, addresses: Vec<PeerAddress>, lane: Lane) -> Dial<'_>;
@@ -87,7 +87,7 @@ pub trait Network: Debug + Send + Sync + 'static {
     }
 }
 
-/// A dial on its way.
+/// A dial in progress.
 pub type Dial<'a> = std::pin::Pin<Box<dyn Future<Output = Result<AdmittedPeer, HelloError>> + Send + 'a>>;
 
 impl Network for Endpoint {
@@ -112,31 +112,31 @@ impl Network for Endpoint {
     }
 }
 
-/// What a member is made of.
+/// The dependencies of a member.
 pub struct MemberParts {
     /// Its key.
     pub secret: NodeSecret,
     /// Its mesh.
     pub mesh: MeshId,
-    /// The way to others.
+    /// Its connectivity to other sites.
     pub network: Arc<dyn Network>,
     /// Its records.
     pub store: Arc<dyn RecordStore>,
-    /// What the node does for peers.
+    /// The node's services for peers.
     pub services: Arc<dyn Services>,
-    /// Its blobs, for those that may have them.
+    /// The server of its blobs, for authorized peers.
     pub giver: Arc<BlobServer>,
-    /// Where peers are said to be: from an invitation, or configured.
+    /// Initial peer addresses, from an invitation or the configuration.
     pub seeds: Vec<(NodeKey, Vec<PeerAddress>)>,
-    /// How sites of its LAN find it, and it them, if they are to.
+    /// LAN discovery, if enabled.
     pub beacon: Option<Beacon>,
-    /// Time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Randomness.
+    /// The source of randomness.
     pub entropy: Arc<dyn Entropy>,
 }
 
-/// Which stream of a link something came on.
+/// The stream of a link on which a frame arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stream {
     Talk,
@@ -144,14 +144,14 @@ enum Stream {
     Urgent,
 }
 
-/// Which reconciliation. Words of one that is over may still be on their way when the next has begun.
+/// Identifies a reconciliation. Frames of a finished one may still be in flight after the next has begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Which {
     conn: ConnId,
     id: ReconcileId,
 }
 
-/// What happens to the actor.
+/// An input to the actor.
 #[derive(Debug)]
 enum Event {
     Arrived(Arrival),
@@ -162,41 +162,41 @@ enum Event {
     Declined(ConnId, NodeKey, decline::Declined),
     MeetAsked(Which, mpsc::Sender<Out>),
     MeetHeard(Which, ReconcileFrame),
-    /// These are on their way to the keeper.
+    /// These records are queued for ingestion.
     MeetRecords(Which, Vec<RecordId>),
     MeetGone(Which),
     LaneSent(Which, u8),
     Kept(keeper::Outcome),
-    /// The node has committed something: records up to that place, of which these are some.
+    /// The node has committed records up to that cursor, including these.
     Written(Vec<RecordInfo>, u64),
     Answer {
         peer: NodeKey,
         id: u32,
         had: Vec<bool>,
     },
-    /// A peer asks where a site may be found.
+    /// A peer requests the addresses of a site.
     Where(NodeKey, oneshot::Sender<Vec<PeerAddress>>),
-    /// Peers say where a site may be found.
+    /// Peers reported the addresses of a site.
     Found(NodeKey, u64, Vec<PeerAddress>),
-    /// From where a peer sees this site.
+    /// The address at which a peer sees this site.
     Seen(NodeKey, SocketAddr),
-    /// A site of this LAN, as it says.
+    /// A site announced itself on this LAN.
     Near(NearbySite),
-    /// A peer wants to meet a site.
+    /// A peer requests an introduction to a site.
     Introduce {
         peer: NodeKey,
         site: NodeKey,
         reply: oneshot::Sender<Vec<PeerAddress>>,
     },
-    /// A peer says that a site dials this one now.
+    /// A peer reports that a site is dialling this one.
     Introduced {
         by: NodeKey,
         site: NodeKey,
         addresses: Vec<PeerAddress>,
     },
-    /// What came of dialling it.
+    /// The result of dialling that site.
     Called(NodeKey, Result<AdmittedPeer, HelloError>),
-    /// What came of dialling a peer whose link broke.
+    /// The result of redialling a peer whose link broke.
     Sounded(NodeKey, Result<AdmittedPeer, HelloError>),
     Command(Command),
 }
@@ -213,7 +213,7 @@ impl From<NearbySite> for Event {
     }
 }
 
-/// What the node asks of the actor.
+/// A request from the node to the actor.
 #[derive(Debug)]
 enum Command {
     Picture(oneshot::Sender<MeshSnapshot>),
@@ -222,39 +222,39 @@ enum Command {
     Claimed(NodeKey, Vec<(ScopeId, Digest)>, oneshot::Sender<Vec<bool>>),
     Way(NodeKey, oneshot::Sender<(Option<Link>, Way)>),
     There(usize, oneshot::Sender<Vec<(NodeKey, Vec<PeerAddress>)>>),
-    /// A site is said to be there.
+    /// Reported addresses of a site.
     IsAt(NodeKey, Vec<PeerAddress>),
     Misled(NodeKey, ScopeId, usize, usize),
     Hold(ScopeId, Digest, Option<protocol::holdings::HoldingState>),
     Has(RecordId, oneshot::Sender<bool>),
-    /// Peers are told that this site stops.
+    /// Notifies the peers that this site is stopping.
     Farewell(oneshot::Sender<()>),
 }
 
-/// What is known of one site.
+/// This site's view of one site.
 #[derive(Clone, Debug)]
 pub struct SitePresence {
-    /// Which.
+    /// The site's key.
     pub key: NodeKey,
-    /// When it was last there, by each kind of evidence; `None`: never, as far as this site heard.
+    /// The time it was last seen, by each kind of evidence; `None` if never, as far as this site knows.
     pub seen: Option<presence::SiteSightings>,
-    /// What it said of itself last, and whether there is recent proof that it is there.
+    /// Its last reported status, and whether there is recent proof that it is up.
     pub status: Option<presence::PresenceStatus>,
-    /// Whether that is recent, and nobody found since that the site can't be reached.
+    /// Whether that status is recent, and nobody has since found the site unreachable.
     pub fresh: bool,
     /// Whether it is a neighbour in the overlay.
     pub neighbour: bool,
-    /// How this site is connected with it now.
+    /// The transport and address of the current link to it.
     pub link: Option<(LinkTransport, Option<SocketAddr>)>,
-    /// How often it was cut off for doing wrong, and what for last.
+    /// The number of disconnections for protocol violations, and the last reason.
     pub blamed: Option<(u32, &'static str)>,
-    /// Whether this site or another found that it can't be reached.
+    /// Whether this site or another found it unreachable.
     pub is_lost: bool,
-    /// What is known about why there is no link to it.
+    /// The known reasons why there is no link to it.
     pub absence: PeerAbsence,
 }
 
-/// Why a site is worth asking for content.
+/// The reason a site is a candidate source for content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CandidateGround {
     /// Its hints name the content.
@@ -272,23 +272,24 @@ pub enum CandidateGround {
 pub struct MeshSnapshot {
     /// Every other site of the roster, and this one, by key.
     pub sites: Vec<SitePresence>,
-    /// Records here.
+    /// The number of records stored here.
     pub records: u64,
-    /// The same at two sites that hold the same records.
+    /// A hash that is equal at two sites that hold the same records.
     pub fingerprint: u64,
-    /// How long ago this site last agreed with another on all records both may see; `None`: not yet in this life.
+    /// The time since this site last agreed with another on all records that both may see; `None` if not since it
+    /// started.
     pub agreed: Option<Duration>,
-    /// How far the store's records were read: all up to there have arrived.
+    /// The cursor into the store's records; all up to it have been read.
     pub place: u64,
-    /// For how long this site has had no link with any other; `None` while it has one.
+    /// The time this site has been without any link; `None` while it has one.
     pub alone: Option<Duration>,
-    /// Sites that let this one in no more.
+    /// Sites that no longer admit this one.
     pub refused_by: Vec<NodeKey>,
     /// Authors that are at or near a limit on their records, this site included.
     pub limited: BTreeMap<NodeKey, RecordLimitState>,
 }
 
-/// A site in its mesh. Dropped, it leaves without a farewell.
+/// The handle of a running member. Dropping it leaves the mesh without notifying peers.
 #[derive(Debug)]
 pub struct MeshMember {
     commands: mpsc::Sender<Event>,
@@ -304,10 +305,10 @@ pub struct MeshMember {
 }
 
 impl MeshMember {
-    /// Reads what there is of records, and begins to take part.
+    /// Loads the stored records and starts the member.
     ///
     /// # Errors
-    /// The store's.
+    /// Any error of the store.
     pub async fn start(parts: MemberParts) -> io::Result<Arc<Self>> {
         Self::start_with(parts, Guards::default()).await
     }
@@ -348,7 +349,7 @@ impl MeshMember {
         }))
     }
 
-    /// Leaves: peers are told, and nothing is sent or taken any more.
+    /// Notifies the peers, then stops sending and receiving.
     pub async fn stop(&self) {
         tokio::select! {
             _ = self.ask(Command::Farewell) => {}
@@ -384,43 +385,43 @@ impl MeshMember {
         self.ask(|reply| Command::Claimed(site, images, reply)).await.unwrap_or_default()
     }
 
-    /// Some sites that are there now, drawn by lot, and where: at most so many.
+    /// Returns up to `most` random live sites with their addresses.
     pub async fn some_there(&self, most: usize) -> Vec<(NodeKey, Vec<PeerAddress>)> {
         self.ask(|reply| Command::There(most, reply)).await.unwrap_or_default()
     }
 
-    /// A site may be found there: that is tried when it is dialled next.
+    /// Adds addresses to try when a site is next dialled.
     pub async fn is_at(&self, site: NodeKey, addresses: Vec<PeerAddress>) {
         drop(self.commands.send(Event::Command(Command::IsAt(site, addresses))).await);
     }
 
-    /// Who is said to have any of these, best first; neighbours that may hold the scope come after those that claim.
+    /// Returns the sites that claim any of these blobs, best first, then neighbours that may hold the scope.
     pub async fn candidates(&self, scope: ScopeId, digests: Vec<Digest>) -> Vec<(NodeKey, CandidateGround)> {
         self.ask(|reply| Command::Candidates(scope, digests, reply)).await.unwrap_or_default()
     }
 
-    /// A peer was asked for so many, and had so many: what it claims is believed accordingly.
+    /// Reports how many of the requested blobs a peer had, which adjusts the trust in its claims.
     pub async fn had(&self, peer: NodeKey, scope: ScopeId, asked: usize, had: usize) {
         drop(self.commands.send(Event::Command(Command::Misled(peer, scope, asked, had))).await);
     }
 
-    /// This site has an image, complete or in progress; `None`: not any more.
+    /// Announces that this site holds an image, complete or in progress; `None` withdraws it.
     pub async fn hold(&self, scope: ScopeId, image: Digest, holding: Option<protocol::holdings::HoldingState>) {
         drop(self.commands.send(Event::Command(Command::Hold(scope, image, holding))).await);
     }
 
     /// Stores verified records that came without a connection, within their authors' limits. Those past a limit are
-    /// returned among the strangers. Neighbours hear of the others as of any new record in the store.
+    /// returned among the strangers. The others are announced to neighbours like any new record.
     ///
     /// # Errors
-    /// The store's.
+    /// Any error of the store.
     pub async fn take_carried(
         &self,
         store: &dyn RecordStore,
         mut rest: Vec<StoredRecord>,
     ) -> io::Result<IntakeOutcome> {
         let mut outcome = IntakeOutcome::default();
-        // A second look: the first may have stored a grant that makes room, or met duplicates.
+        // Try twice: the first pass may have stored a grant that frees quota, or found duplicates.
         for _ in 0..2 {
             let roster = store.roster();
             let admitted: Vec<StoredRecord>;
@@ -448,21 +449,21 @@ impl MeshMember {
         self.giver.upgrade().map_or(0, |giver| giver.upload_rate())
     }
 
-    /// Whether a record has come here.
+    /// Whether this site has the record.
     pub async fn has(&self, record: RecordId) -> bool {
         self.ask(|reply| Command::Has(record, reply)).await.unwrap_or(false)
     }
 
-    /// The link over which this site takes part with a peer, while there is one.
+    /// Returns the control link to a peer, if there is one.
     pub async fn connected(&self, peer: NodeKey) -> Option<Link> {
         self.ask(|reply| Command::Way(peer, reply)).await?.0
     }
 
-    /// A link over which a peer may give this site a new grant: any other one while its grant holds, and one for nothing
-    /// else when it has lapsed. Who asks closes it.
+    /// Returns a link for renewing this site's grant at a peer: an ordinary link while the grant is valid, or a
+    /// renewal-only link once it has expired. The caller closes it.
     pub async fn link_to_renew(&self, peer: NodeKey) -> Result<Link, HelloError> {
         match self.link(peer).await {
-            // A lapsed site is received on this lane alone.
+            // A site with an expired grant is admitted only on this lane.
             Err(HelloError::RefusedByPeer(_) | HelloError::NotAdmitted(_) | HelloError::Broken(_)) => {
                 let (_, way) = self.ask(|reply| Command::Way(peer, reply)).await.ok_or(HelloError::Busy)?;
                 let guide = Guide { clock: Arc::clone(&self.clock), tasks: self.tasks.clone() };
@@ -472,10 +473,10 @@ impl MeshMember {
         }
     }
 
-    /// Asks a peer something over a link of its own: the head of one of the node's services.
+    /// Opens an exchange with a peer's service, named by `head`, over a separate link.
     ///
     /// # Errors
-    /// Why there is no link, or that it broke.
+    /// No link could be established, or it broke.
     pub async fn open(&self, peer: NodeKey, head: &[u8]) -> io::Result<(crate::link::Send, crate::link::Recv)> {
         let link = self.link(peer).await.map_err(|why| io::Error::new(io::ErrorKind::HostUnreachable, why))?;
         link.open(head).await.map_err(io::Error::other)

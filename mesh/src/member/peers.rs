@@ -17,17 +17,17 @@ use crate::hello::{AdmittedPeer, HelloError, PeerReception};
 use crate::link::{CloseCode, Lane, Link, LinkEnd, LinkTransport};
 use crate::ports::PeerTerms;
 
-/// For how long a link may be one of two that both sides began at the same time. Who dials later has lost the one there was.
+/// The window in which two links count as a simultaneous dial. A peer that dials later has lost the existing link.
 const BOTH_DIAL: Duration = Duration::from_secs(10);
 
 /// The reason given for a violation by a peer that seems to run twice.
 const ARE_TWO: &str =
     "two machines seem to use its key and keep disconnecting each other: was a copy of its data directory started?";
 
-/// How long a peer whose link broke is dialled before it counts as lost.
+/// The time a peer whose link broke is redialled before it counts as lost.
 const SOUND: Duration = Duration::from_secs(10);
 
-/// Most peers asked where a site is.
+/// The maximum number of peers asked for a site's address.
 const ASKED: usize = 3;
 
 impl Actor {
@@ -61,7 +61,7 @@ impl Actor {
         self.go_to(peer, serial, way);
     }
 
-    /// Nobody has said where that site is: neighbours may know.
+    /// Asks neighbours for the addresses of a site that has none.
     fn look_for(&mut self, peer: NodeKey, serial: u64) {
         let mut links: Vec<Link> = self.conns.values().map(|conn| conn.link.clone()).collect();
         self.draw.shuffle(&mut links, ASKED);
@@ -81,7 +81,7 @@ impl Actor {
             self.dialling.remove(&peer);
             return self.drive(SiteInput::DialFailed(peer), now);
         }
-        // Not noted before it worked: whoever was wrong is not believed a second time.
+        // Do not store the addresses until they work, so that a wrong report is not reused.
         let through = self.way(&peer).through;
         self.go_to(peer, serial, Way { addresses, through });
     }
@@ -107,7 +107,7 @@ impl Actor {
             self.dialling.remove(&peer);
         }
         match outcome {
-            // One that came by itself meanwhile: both sides have to keep the same of the two links.
+            // An inbound link may have arrived meanwhile: both sides must keep the same one of the two.
             Ok(met) if is_wanted || self.conns.contains_key(&peer) => {
                 if let Some(remote) = met.link.remote() {
                     let address = match met.link.path() {
@@ -136,13 +136,13 @@ impl Actor {
             return self.carrier.serve_only(met.link, terms);
         }
         if let (LinkTransport::Quic | LinkTransport::Memory, Some(remote)) = (met.link.path(), met.link.remote()) {
-            // Who dials does so from the port it listens on, unless something on the way changes it.
+            // A dialler's source port is its listening port, unless a NAT changes it.
             self.book.told(met.link.peer(), &[PeerAddress::Quic(remote)], now);
         }
         self.met(met, false, now);
     }
 
-    /// A control link to a peer, dialled by this side or not.
+    /// Registers a new control link, inbound or outbound.
     pub(super) fn met(&mut self, met: AdmittedPeer, dialled: bool, now: Duration) {
         let AdmittedPeer { link, grant, received, .. } = met;
         let peer = link.peer();
@@ -153,7 +153,7 @@ impl Actor {
             return self.carrier.serve_only(link, PeerTerms::RenewOnly);
         }
         if let Some(known) = self.conns.get(&peer) {
-            // Of two, both sides keep the one that the lower key began; of two begun by the same, the newer.
+            // Of two links, both sides keep the one dialled by the lower key; if the same side dialled both, the newer.
             let lower_is_me = self.me < peer;
             let rank = |dialled: bool| dialled == lower_is_me;
             let is_young = now.saturating_sub(known.since) < BOTH_DIAL;
@@ -176,7 +176,7 @@ impl Actor {
         self.refused_by.remove(&peer);
         self.absences.connected(&peer);
         if self.roster.place(&peer).is_none() {
-            // The grants it showed are newer than what this machine last heard.
+            // The peer presented grants that are newer than the machine's roster.
             self.renew_roster(now);
         }
         self.serial += 1;
@@ -213,7 +213,7 @@ impl Actor {
         }
     }
 
-    /// A link broke: whether its peer is lost comes out when it is dialled.
+    /// Redials a peer whose link broke, to find out whether it is lost.
     fn sound(&mut self, peer: NodeKey) {
         let (way, guide) = (self.way(&peer), self.carrier.guide());
         let (network, events) = (Arc::clone(&self.network), self.carrier.events.clone());
@@ -239,7 +239,7 @@ impl Actor {
         }
     }
 
-    /// A peer ends its links with this site, or lets it in no more. Why is not said; mostly this site was taken out.
+    /// Handles a peer that drops or no longer admits this site. It gives no reason; usually this site was removed.
     fn hear_refusal(&mut self, peer: NodeKey, why: &HelloError) {
         let is_refused = matches!(why, HelloError::RefusedByPeer(CloseCode::DROPPED | CloseCode::NOT_ADMITTED));
         if is_refused && self.roster.place(&peer).is_some() && self.refused_by.insert(peer) {
@@ -250,15 +250,15 @@ impl Actor {
         }
     }
 
-    /// The overlay wants no connection to that peer.
+    /// Disconnects a peer that the overlay no longer wants.
     pub(super) fn close(&mut self, peer: &NodeKey, code: CloseCode) {
         self.dialling.remove(peer);
         self.leave(peer, code);
     }
 
-    /// The peer did wrong: it is named in the log and in the picture, and cut off.
+    /// Disconnects a peer for a protocol violation, and records it in the log and the snapshot.
     pub(super) fn blame(&mut self, peer: NodeKey, why: &'static str) {
-        // What one of them begins, the other knows nothing of.
+        // Two machines under one key know nothing of each other's exchanges.
         let perhaps = self.swaps.are_two(&peer, self.now()).then_some(ARE_TWO);
         tracing::warn!(?peer, why, perhaps, "a peer violated the protocol and was disconnected");
         let why = perhaps.unwrap_or(why);
@@ -287,7 +287,7 @@ impl Actor {
         });
     }
 
-    /// Puts a frame into the queue of a stream; whether there was room.
+    /// Queues a frame for a stream. Returns whether there was space.
     pub(super) fn queue(&self, peer: &NodeKey, pick: impl Fn(&Conn) -> &mpsc::Sender<Bytes>, frame: Bytes) -> bool {
         self.conns.get(peer).is_some_and(|conn| pick(conn).try_send(frame).is_ok())
     }

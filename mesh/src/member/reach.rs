@@ -1,8 +1,9 @@
-//! The way to sites: who knows where one is, from where this one is seen, and how two meet that can't be dialled.
+//! Address lookup, observed addresses, and hole punching between sites that cannot be dialled.
 //!
-//! A NAT lets in whom its site has spoken to. So a common neighbour introduces the two: it tells each where it sees the
-//! other, and both dial at the same moment, from the one socket each has. What is told is an address to try; who answers
-//! there has to prove its key. Owns nothing but [`Introductions`], of which each connection has one.
+//! A NAT passes packets only from addresses that its site has sent to. A common neighbour therefore introduces the two
+//! sites: it sends each the other's observed address, and both dial simultaneously from their single sockets. A
+//! reported address is only one to try; the node there must prove its key. The only state is [`Introductions`], one per
+//! connection.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -25,34 +26,34 @@ use crate::link::{Exchange, Lane, Link, LinkTransport};
 use crate::pace::{Bucket, RateLimit};
 use crate::tasks::Tasks;
 
-/// How long a question about the way may take.
+/// The timeout for a connectivity request.
 pub(super) const ASK_TIME: Duration = Duration::from_secs(5);
 
-/// How long a dial has for itself before neighbours are asked to introduce the two.
+/// The head start of a dial before neighbours are asked for an introduction.
 pub(super) const INTRODUCE_AFTER: Duration = Duration::from_secs(2);
 
-/// Most neighbours asked for an introduction.
+/// The maximum number of neighbours asked for an introduction.
 const MAX_INTRODUCERS: usize = 8;
 
-/// Most addresses told of one who is introduced.
+/// The maximum number of addresses in an introduction.
 pub(super) const MAX_INTRODUCED: usize = 3;
 
-/// Most sites dialled at once because a neighbour said so.
+/// The maximum number of concurrent dials triggered by introductions.
 const MAX_CALLED: usize = 8;
 
-/// How often a peer may ask for an introduction, or bring one: sixteen at once, and then one in ten seconds.
+/// The rate limit for a peer to request or deliver introductions: a burst of sixteen, then one per ten seconds.
 const PACE: RateLimit = RateLimit { per_second: 1, burst: 16 };
 
-/// How much slower than its pace says.
+/// The factor by which that rate is slowed down.
 const SLOWER: u32 = 10;
 
-/// How soon a site that is reached by TCP is tried by QUIC again; then after twice as long each time, at most [`QUIC_SELDOM`].
+/// The delay before QUIC is retried for a site reached by TCP. It doubles each time, up to [`QUIC_SELDOM`].
 pub(super) const QUIC_AFTER: Duration = Duration::from_secs(60);
 
 /// See [`QUIC_AFTER`].
 const QUIC_SELDOM: Duration = Duration::from_secs(60 * 60);
 
-/// What is left to a peer of [`PACE`].
+/// A peer's token bucket for [`PACE`].
 #[derive(Debug)]
 pub(super) struct Introductions(Bucket);
 
@@ -66,16 +67,16 @@ impl Introductions {
     }
 }
 
-/// What peers ask and say about the way.
+/// A connectivity request from a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Question {
-    /// Where a site may be found.
+    /// Requests the addresses of a site.
     Where,
-    /// From where the peer that asks is seen.
+    /// Requests the peer's own observed address.
     Seen,
-    /// Whether this site brings the peer and another together.
+    /// Requests an introduction to another site.
     Introduce,
-    /// Another site dials this one now, and is to be dialled.
+    /// Reports that another site is dialling this one and should be dialled back.
     Introduced,
 }
 
@@ -91,14 +92,14 @@ impl Question {
     }
 }
 
-/// How a peer may be reached: addresses, and neighbours that may introduce it.
+/// The routes to a peer: addresses, and neighbours that may introduce it.
 #[derive(Debug)]
 pub(super) struct Way {
     pub(super) addresses: Vec<PeerAddress>,
     pub(super) through: Vec<Link>,
 }
 
-/// Asks peers about the way, and goes it.
+/// The client for connectivity requests and for dials with an introduction.
 #[derive(Clone)]
 pub(super) struct Guide {
     pub(super) clock: Arc<dyn Clock>,
@@ -106,8 +107,8 @@ pub(super) struct Guide {
 }
 
 impl Guide {
-    /// Goes to a peer. When it does not answer soon, neighbours are asked for an introduction; the first way that leads
-    /// there counts.
+    /// Dials a peer. If it does not answer soon, asks neighbours for an introduction; the first route that succeeds
+    /// wins.
     pub(super) async fn reach(
         &self,
         network: &dyn Network,
@@ -147,7 +148,8 @@ impl Guide {
         }
     }
 
-    /// Asks all of these at once whether they bring us together; where the peer is, as the first says that does.
+    /// Asks all these neighbours in parallel for an introduction. Returns the peer's addresses from the first that
+    /// agrees.
     async fn introduction(&self, through: Vec<Link>, peer: NodeKey) -> Option<Vec<PeerAddress>> {
         let (tell, mut told) = mpsc::channel(through.len().max(1));
         for link in through {
@@ -155,7 +157,7 @@ impl Guide {
             self.tasks.spawn("question for an introduction", async move {
                 let addresses = guide.ask(&link, wire::INTRODUCE, Bytes::copy_from_slice(&peer.0)).await;
                 if !addresses.is_empty() {
-                    // Who asked has its answer already, or is gone.
+                    // The caller already has a result, or is gone.
                     let _ = tell.send(addresses).await;
                 }
             });
@@ -164,7 +166,7 @@ impl Guide {
         told.recv().await
     }
 
-    /// Asks several, one after the other, where a site may be found: all they say.
+    /// Asks each of these peers in turn for a site's addresses, and returns all of them.
     pub(super) async fn search(&self, links: Vec<Link>, site: NodeKey) -> Vec<PeerAddress> {
         let mut found = Vec::new();
         for link in links {
@@ -178,7 +180,7 @@ impl Guide {
         found
     }
 
-    /// From where a peer sees this site.
+    /// Asks a peer for this site's observed address.
     async fn seen_by(&self, link: &Link) -> Option<SocketAddr> {
         match self.ask(link, wire::SEEN, Bytes::from_static(&[0])).await.first()? {
             PeerAddress::Quic(at) => Some(*at),
@@ -186,7 +188,7 @@ impl Guide {
         }
     }
 
-    /// A question whose answer are addresses; none when there is no answer in time.
+    /// Sends a request that returns addresses. The result is empty on timeout.
     async fn ask(&self, link: &Link, head: &[u8], question: Bytes) -> Vec<PeerAddress> {
         let asked = async {
             let (mut send, mut recv) = link.open(head).await.ok()?;
@@ -205,7 +207,7 @@ impl Guide {
     }
 }
 
-/// Where a peer is seen to speak from, by its link, if that is where others can speak to it.
+/// Returns a peer's source address, if others can reach it there.
 fn seen_at(link: &Link) -> Option<SocketAddr> {
     match link.path() {
         LinkTransport::Quic | LinkTransport::Memory => link.remote(),
@@ -218,7 +220,7 @@ impl Carrier {
         Guide { clock: Arc::clone(&self.clock), tasks: self.tasks.clone() }
     }
 
-    /// Answers what a peer asks about the way.
+    /// Answers a peer's connectivity request.
     pub(super) async fn answer(&self, question: Question, peer: NodeKey, seen: Option<SocketAddr>, asked: Exchange) {
         let Exchange { mut send, mut recv, .. } = asked;
         let Ok(Some(frame)) = recv.next_within(wire::MAX_WAY).await else { return };
@@ -228,7 +230,7 @@ impl Carrier {
             Question::Where => site().map(|site| Event::Where(site, reply)),
             Question::Introduce => site().map(|site| Event::Introduce { peer, site, reply }),
             Question::Introduced => {
-                // There is nothing to answer.
+                // This message has no response.
                 drop(reply);
                 let said = canonical::decode::<(NodeKey, Vec<PeerAddress>)>(&frame).ok();
                 said.map(|(site, addresses)| Event::Introduced { by: peer, site, addresses })
@@ -249,7 +251,7 @@ impl Carrier {
         }
     }
 
-    /// Tells a peer that another dials it now.
+    /// Notifies a peer that another site is dialling it.
     fn introduce(&self, link: Link, site: NodeKey, addresses: Vec<PeerAddress>) {
         let clock = Arc::clone(&self.clock);
         self.tasks.spawn("introduction of a site", async move {
@@ -268,7 +270,7 @@ impl Carrier {
 }
 
 impl Actor {
-    /// How to reach a peer: where it may be, and who may know it.
+    /// Returns a peer's addresses and the neighbours that may know it.
     pub(super) fn way(&mut self, peer: &NodeKey) -> Way {
         let others = self.conns.iter().filter(|(key, _)| *key != peer);
         let mut through: Vec<Link> = others.map(|(_, conn)| conn.link.clone()).collect();
@@ -277,7 +279,7 @@ impl Actor {
         Way { addresses: self.addresses(peer), through }
     }
 
-    /// Asks a new neighbour from where it sees this site.
+    /// Asks a new neighbour for this site's observed address.
     pub(super) fn look_into_mirror(&self, link: &Link) {
         if seen_at(link).is_none() {
             return;
@@ -290,7 +292,7 @@ impl Actor {
         });
     }
 
-    /// Where a site may be dialled now: from where it is seen, then what is known of it.
+    /// Returns the addresses at which a site can be dialled now: the observed one, then the known ones.
     fn now_at(&mut self, site: &NodeKey) -> Vec<PeerAddress> {
         let seen = self.conns.get(site).and_then(|conn| seen_at(&conn.link)).map(PeerAddress::Quic);
         let known =
@@ -303,7 +305,7 @@ impl Actor {
         self.conns.get_mut(peer).is_some_and(|conn| conn.introductions.take(now, guards))
     }
 
-    /// A peer wants to meet a site: both are told where the other is, if this one is connected with both.
+    /// Introduces a peer to a site by sending each the other's addresses, if both are connected here.
     pub(super) fn introduce(&mut self, peer: NodeKey, site: NodeKey, now: Duration) -> Vec<PeerAddress> {
         let Some(link) = self.conns.get(&site).filter(|_| site != peer).map(|conn| conn.link.clone()) else {
             return Vec::new();
@@ -316,7 +318,7 @@ impl Actor {
         wanted
     }
 
-    /// A peer says that a site dials this one now, and is to be dialled so that it gets through.
+    /// Handles an introduction: dials the site that is dialling this one, so that it gets through.
     pub(super) fn introduced(&mut self, by: NodeKey, site: NodeKey, mut addresses: Vec<PeerAddress>, now: Duration) {
         let is_wanted = site != self.me && self.roster.place(&site).is_some() && !self.conns.contains_key(&site);
         let has_room = self.called < MAX_CALLED || !self.carrier.guards.has(Guard::Introductions);
@@ -328,7 +330,7 @@ impl Actor {
         self.call(site, addresses);
     }
 
-    /// A link by TCP is a makeshift: whatever drops UDP may be gone. The new link takes the place of the old.
+    /// Retries QUIC for a TCP link, as UDP may no longer be blocked. The new link replaces the old.
     pub(super) fn try_quic(&mut self, now: Duration) {
         let is_due = |conn: &Conn| conn.link.path() == LinkTransport::Tcp && conn.quic.0 <= now;
         let Some(peer) = self.conns.iter().find(|(_, conn)| is_due(conn)).map(|(peer, _)| *peer) else { return };
@@ -351,7 +353,7 @@ impl Actor {
         });
     }
 
-    /// What came of it. Its own dial may have got through, too: of the two links one stays.
+    /// Handles the result of such a dial. The site's own dial may have succeeded too; one of the two links stays.
     pub(super) fn called(&mut self, site: NodeKey, outcome: Result<AdmittedPeer, HelloError>, now: Duration) {
         self.called = self.called.saturating_sub(1);
         match outcome {

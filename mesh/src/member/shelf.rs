@@ -1,6 +1,7 @@
-//! What this site holds of records, as the machines ask for it: times and ids, in memory, about 120 bytes a record.
+//! The in-memory index of this site's records for the state machines: times and IDs, about 120 bytes per record.
 //!
-//! [`Shelf`] is owned by the actor. What is on it is durable in the node's store, from which it is filled at the start.
+//! The actor owns the [`Shelf`]. Every indexed record is durable in the node's store, from which the index is loaded at
+//! startup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,26 +16,26 @@ use protocol::site::{AuthorAccount, OmittedRecords, ScopeSnapshot};
 use super::usage;
 use crate::ports::RecordInfo;
 
-/// Records of a scope that go to a newcomer before the others; of a project that was changed more often the rest comes
-/// in its turn.
+/// The maximum number of a scope's records that are sent to a newcomer first. If a project changed more often, the rest
+/// follow in normal order.
 const MAX_AHEAD: usize = 64;
 
 /// The records of one scope.
 #[derive(Debug, Default)]
 struct Rack {
-    /// Ascending.
+    /// The items in ascending order.
     items: Arc<Vec<Item>>,
     /// The account of each item, by number.
     accounts: Vec<u32>,
-    /// Each of those once.
+    /// The distinct accounts.
     distinct: BTreeSet<u32>,
     /// The last copy that omitted something.
     reduced: Option<Reduced>,
-    /// Not among them yet: records come one by one, and are looked at seldom.
+    /// Items not merged yet, because records arrive one by one and are seldom read.
     fresh: Vec<(Item, u32)>,
     days: DayHashes,
     root: Option<Root>,
-    /// Those by which the others are judged, at most [`MAX_AHEAD`].
+    /// The records needed to evaluate the others, at most [`MAX_AHEAD`].
     ahead: Vec<Item>,
 }
 
@@ -46,14 +47,14 @@ struct Reduced {
     inventory: ScopeSnapshot,
 }
 
-/// The shelf as one reconciliation sees it.
+/// The view of the index for one reconciliation.
 pub(super) struct Offered<'a> {
     shelf: &'a mut Shelf,
     omitted: &'a OmittedRecords,
     roster: &'a dyn Roster,
 }
 
-/// What is to be known of a record besides its scope and time: the other half of its id, its scope by number, its size.
+/// A record's details besides its time: the second half of its ID, its scope by number, and its size.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     rest: [u8; 16],
@@ -63,7 +64,7 @@ struct Place {
     urgent: bool,
 }
 
-/// See the module.
+/// The index of all records stored at this site.
 #[derive(Debug)]
 pub(super) struct Shelf {
     trust_scope: ScopeId,
@@ -77,11 +78,11 @@ pub(super) struct Shelf {
 }
 
 impl Rack {
-    /// Puts the fresh ones among the others.
+    /// Merges the fresh items into the sorted ones.
     fn settle(&mut self) {
         let Some(oldest) = self.fresh.iter().map(|(item, _)| *item).min() else { return };
         let items = Arc::make_mut(&mut self.items);
-        // What is new is mostly newer than all there is, so little is sorted again.
+        // New items are usually the newest, so only a short tail is sorted again.
         let start = items.partition_point(|item| *item < oldest);
         let mut tail: Vec<(Item, u32)> = items.drain(start..).zip(self.accounts.drain(start..)).collect();
         tail.extend(std::mem::take(&mut self.fresh));
@@ -151,7 +152,7 @@ impl Shelf {
         Offered { shelf: self, omitted, roster }
     }
 
-    /// Other records may be endorsed now.
+    /// Drops the reduced copies, because other records may be endorsed now.
     pub(super) fn roster_changed(&mut self) {
         self.racks.values_mut().for_each(|rack| rack.reduced = None);
     }
@@ -167,14 +168,14 @@ impl Shelf {
         Some((*self.accounts.get(place.account as usize)?, place.bytes))
     }
 
-    /// Takes a record in; whether it was new.
+    /// Adds a record. Returns whether it was new.
     pub(super) fn insert(&mut self, stored: &RecordInfo) -> bool {
         let Notice { id, scope, bytes, urgent } = stored.notice;
         let short = ShortRecordId::of(&id);
         let mut rest = [0; 16];
         rest.copy_from_slice(&id.0[16..]);
         if self.places.contains_key(&short) {
-            // Nobody can write two ids that begin alike, but in 2^64 tries; then the second is left to others.
+            // Two IDs with the same prefix take 2^64 attempts to produce; the second is then left to other sites.
             return false;
         }
         let number = *self.numbers.entry(scope).or_insert_with(|| {
@@ -200,23 +201,23 @@ impl Shelf {
         true
     }
 
-    /// How many records are here.
+    /// The number of records.
     pub(super) fn len(&self) -> usize {
         self.places.len()
     }
 
-    /// Whether a record is here.
+    /// Whether the record is indexed.
     pub(super) fn has(&self, id: &RecordId) -> bool {
         self.find(&ShortRecordId::of(id)).is_some_and(|notice| notice.id == *id)
     }
 
-    /// The scopes there are records of and which `may` allows, with their roots.
+    /// Returns the roots of the scopes that have records and that `may` allows.
     pub(super) fn roots(&mut self, may: impl Fn(&ScopeId) -> bool) -> Roots {
         let allowed = self.racks.iter_mut().filter(|(scope, _)| may(scope));
         allowed.map(|(scope, rack)| (*scope, rack.copy().root)).collect()
     }
 
-    /// A short hash of all that is here: two sites that hold the same records show the same.
+    /// Returns a short hash of all records, which is equal at two sites that hold the same records.
     pub(super) fn fingerprint(&mut self) -> u64 {
         let mut hasher = blake3::Hasher::new();
         for (scope, root) in self.roots(|_| true) {
@@ -227,7 +228,7 @@ impl Shelf {
         u64::from_be_bytes(short)
     }
 
-    /// The items of a scope; none of one nothing is held of.
+    /// Returns the items of a scope; empty for an unknown scope.
     pub(super) fn copy(&mut self, scope: &ScopeId) -> ScopeSnapshot {
         match self.racks.get_mut(scope) {
             Some(rack) => rack.copy(),
@@ -235,7 +236,7 @@ impl Shelf {
         }
     }
 
-    /// The scopes there are records of.
+    /// The scopes that have records.
     pub(super) fn scopes(&self) -> &[ScopeId] {
         &self.scopes
     }
@@ -272,7 +273,7 @@ mod tests {
     #[test]
     fn records_are_found_by_half_of_their_id_and_roots_follow_what_is_held() {
         let mut shelf = empty();
-        // Out of order, some twice, some after a look.
+        // Out of order, some twice, some after a read.
         for n in (0..500).chain(100..200) {
             let one = stored((n % 3) as u8, n * 7919 % 501, n);
             assert_eq!(shelf.insert(&one), !(100..200).contains(&n) || shelf.len() < 500);

@@ -1,4 +1,4 @@
-//! Members of a mesh in memory: real actors, tasks and links, a clock moved by hand, and stores that forget.
+//! End-to-end tests of members in memory: real actors, tasks and links, a manual clock, and in-memory stores.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -30,12 +30,12 @@ use crate::ports::{
 };
 use crate::stage::{Fixed, Hand, secret, settled};
 
-/// Who may hold what; everyone the trust scope and [`open`].
+/// The scopes that each site may hold. All may hold the trust scope and [`open`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rights {
     sites: BTreeSet<NodeKey>,
     narrow: BTreeMap<ScopeId, BTreeSet<NodeKey>>,
-    /// Whose names are not known yet.
+    /// The scopes whose names are not known yet.
     nameless: BTreeSet<ScopeId>,
     pub(super) allowances: BTreeMap<NodeKey, RecordAllowance>,
     pub(super) endorsed: BTreeSet<RecordId>,
@@ -115,12 +115,12 @@ struct Shelves {
     sent: usize,
 }
 
-/// A store that forgets.
+/// An in-memory store.
 #[derive(Debug)]
 pub(super) struct Store {
     shelves: Mutex<Shelves>,
     changes: watch::Sender<u64>,
-    /// While a test has it, nothing becomes durable.
+    /// While a test holds this lock, nothing becomes durable.
     disk: tokio::sync::Mutex<()>,
 }
 
@@ -148,7 +148,7 @@ impl Store {
         self.changes.send_modify(|n| *n += 1);
     }
 
-    /// How many records were read for sending.
+    /// The number of records read for sending.
     pub(super) fn sent(&self) -> usize {
         self.shelves.lock().unwrap().sent
     }
@@ -157,7 +157,7 @@ impl Store {
         self.shelves.lock().unwrap().records.keys().copied().collect()
     }
 
-    /// The scopes of all records, in the order in which these came.
+    /// The scopes of all records, in arrival order.
     pub(super) fn scopes(&self) -> Vec<ScopeId> {
         self.shelves.lock().unwrap().order.iter().map(|stored| stored.notice.scope).collect()
     }
@@ -214,7 +214,7 @@ pub(super) struct Bare;
 
 impl Services for Bare {
     fn serve(&self, _: NodeKey, _: PeerTerms, exchange: Exchange) -> PortFuture<'_, ()> {
-        // It says back what it hears.
+        // Echo the input.
         Box::pin(async move {
             let Exchange { mut send, mut recv, .. } = exchange;
             while let Ok(Some(frame)) = recv.next().await {
@@ -245,7 +245,7 @@ impl Services for Bare {
     }
 }
 
-/// The one blob it has, for everybody.
+/// The node's only blob, which everyone may fetch.
 const BLOB: &[u8] = b"a blob of one group";
 
 impl BlobSource for Bare {
@@ -276,15 +276,15 @@ struct Wires {
     links: Mutex<Vec<(NodeKey, NodeKey, Link)>>,
     /// The accepting ends of the links for blobs, each with its site.
     served: Mutex<Vec<(NodeKey, Link)>>,
-    /// Between these nothing passes.
+    /// Partitioned pairs of sites.
     cut: Mutex<BTreeSet<(NodeKey, NodeKey)>>,
-    /// Between these stand NATs: who dials gets through where the other is seen, while the other dials, too.
+    /// Pairs of sites behind NATs. A dial succeeds only at the other's observed address, while the other dials too.
     hidden: BTreeSet<(NodeKey, NodeKey)>,
     dials: Mutex<Vec<Dialled>>,
     clock: Arc<dyn Clock>,
 }
 
-/// A dial: who, whom, when, where.
+/// A dial: source, target, time and addresses.
 pub(super) type Dialled = (NodeKey, NodeKey, Duration, Vec<PeerAddress>);
 
 fn met(link: Link, received: Option<PeerReception>) -> AdmittedPeer {
@@ -310,7 +310,7 @@ impl Wires {
         Ok(ours)
     }
 
-    /// Notes a dial; whether it gets through to the other's door.
+    /// Records a dial. Returns whether it reaches the target.
     fn passes(&self, from: NodeKey, to: NodeKey, addresses: Vec<PeerAddress>) -> bool {
         let (now, mut dials) = (self.clock.monotonic(), self.dials.lock().unwrap());
         let aims = |at: &[PeerAddress], whom: &NodeKey| at.contains(&PeerAddress::Quic(seen_at(whom)));
@@ -333,7 +333,7 @@ impl Wires {
         });
     }
 
-    /// The uplink of a site breaks.
+    /// Cuts the uplink of a site.
     fn lose(&self, site: NodeKey) {
         let others: Vec<NodeKey> = self.doors.lock().unwrap().keys().copied().filter(|other| *other != site).collect();
         self.cut.lock().unwrap().extend(others.into_iter().map(|other| pair(site, other)));
@@ -379,7 +379,7 @@ impl Network for Gate {
     }
 }
 
-/// Some members, and the scene they are on.
+/// The test fixture: some members and their network.
 pub(super) struct Scene {
     pub(super) clock: Hand,
     wires: Arc<Wires>,
@@ -403,18 +403,18 @@ pub(super) fn open() -> ScopeId {
     ScopeId([200; 32])
 }
 
-/// One that sites 0 and 1 may hold.
+/// A scope that sites 0 and 1 may hold.
 fn narrow() -> ScopeId {
     ScopeId([100; 32])
 }
 
 impl Scene {
-    /// So many sites of which all know where the first is; `strangers` more are in the roster and nobody runs them.
+    /// Starts `count` sites that all know the first one's address. `strangers` more are in the roster but not running.
     pub(super) async fn new(count: usize, strangers: usize) -> Self {
         Self::with_nats(count, strangers, &[]).await
     }
 
-    /// The same, with NATs between these from the start.
+    /// Like `new`, with NATs between these pairs from the start.
     pub(super) async fn with_nats(count: usize, strangers: usize, hidden: &[(usize, usize)]) -> Self {
         let clock = Hand::new();
         let rights = Rights {
@@ -488,7 +488,7 @@ impl Scene {
         self.stores.iter().for_each(|store| store.rights_are(&self.rights));
     }
 
-    /// A site says something.
+    /// Writes a record at a site.
     fn write(&mut self, n: usize, scope: ScopeId) -> RecordId {
         let held = self.record(n, scope, b"value", Duration::ZERO);
         let id = held.record.id();
@@ -496,7 +496,7 @@ impl Scene {
         id
     }
 
-    /// Lets time go on until something holds; fails after so long.
+    /// Advances time until the condition holds; fails after `most`.
     pub(super) async fn within(&self, most: Duration, mut holds: impl FnMut(&Self) -> bool) {
         let end = self.clock.seam().monotonic() + most;
         loop {
@@ -531,7 +531,7 @@ impl Scene {
         scope.is_some_and(|scope| Seen::new(key(n), &self.rights).may_hold(&key(n), &scope))
     }
 
-    /// A peer in other hands, with a key of the roster that nobody runs, on a link to a site.
+    /// Connects a hostile peer to a site, using a roster key that no member runs.
     pub(super) fn stranger(&self, n: usize, to: usize) -> Link {
         let link = self.wires.join(key(n), key(to), Lane::Control).unwrap();
         link.admit(&LinkLimits::default());
@@ -664,7 +664,7 @@ async fn a_site_that_only_fetches_blobs_is_cut_off_too() {
     assert!(revoked.end().is_some() && other.end().is_none());
 }
 
-/// Whom a site takes to be there.
+/// Returns the sites that a site considers up.
 async fn there(scene: &Scene, n: usize) -> BTreeSet<NodeKey> {
     let picture = scene.members[n].as_ref().unwrap().picture().await.unwrap();
     picture.sites.iter().filter(|site| site.fresh).map(|site| site.key).collect()
@@ -709,7 +709,7 @@ async fn who_was_taken_out_hears_that_others_let_it_in_no_more() {
     assert!(picture.alone.is_some());
 }
 
-/// Gives sheets to site 0 from site 1, which is in other hands.
+/// Sends records to site 0 from a hostile site 1.
 pub(super) async fn give(scene: &Scene, sheets: Vec<EncodedRecord>) -> Link {
     let link = scene.stranger(1, 0);
     let (mut send, _recv) = link.open(wire::MEET).await.unwrap();
@@ -722,7 +722,7 @@ fn without(guard: Option<&'static [Guard]>) -> Guards {
     guard.map_or_else(Guards::default, Guards::without)
 }
 
-/// Site 0 alone, with or without a guard, and a record of site 1 to be spoilt.
+/// Starts only site 0, with or without a guard, to receive tampered records of site 1.
 pub(super) async fn alone(guard: Option<&'static [Guard]>) -> Scene {
     let mut scene = Scene::new(1, 2).await;
     scene.stop(0).await;
@@ -808,7 +808,7 @@ async fn what_has_no_name_here_yet_is_left_for_later_and_nobody_is_blamed() {
     }
 }
 
-/// What a peer is told that reconciles, asking for everything and for a scope it may not hold.
+/// Returns the responses to a peer that reconciles everything plus a scope that it may not hold.
 async fn told(scene: &Scene, scope: ScopeId) -> Vec<(std::mem::Discriminant<ReconcileFrame>, usize)> {
     use protocol::reconcile::{Nonce, Open, ReconcileMessage, overview};
     let link = scene.stranger(2, 0);
@@ -822,7 +822,7 @@ async fn told(scene: &Scene, scope: ScopeId) -> Vec<(std::mem::Discriminant<Reco
     scene.pass(Duration::from_secs(2)).await;
     let mut parts = Vec::new();
     while let Ok(Some(frame)) = recv.next().await {
-        // What is said is under nonces; which words they are, and how long, is all that could differ.
+        // The content depends on nonces, so only the frame kinds and lengths could differ.
         parts.extend(ReconcileFrame::decode(&frame).map(|part| (std::mem::discriminant(&part), frame.len())));
     }
     parts
@@ -839,7 +839,7 @@ async fn who_may_not_hold_a_scope_finds_no_trace_of_it() {
         let something = told(&scene, narrow()).await;
         assert!(!never.is_empty());
         assert_eq!(nothing == something, guard.is_none(), "{something:?}");
-        // It is answered as one that never was. Without the guard even that differs.
+        // The response is the same as for a scope that does not exist. Without the guard it differs.
         assert_eq!(something == never, guard.is_none());
     }
 }
@@ -876,7 +876,7 @@ async fn who_wants_a_link_while_it_is_dialled_gets_the_same() {
     let (one, other, third) = tokio::join!(member.link(key(1)), member.link(key(1)), member.link(key(1)));
     assert!(one.is_ok() && other.is_ok() && third.is_ok());
     assert_eq!(scene.dials(0, 1).len() - before, 1);
-    // Of a dial that failed nothing stays.
+    // A failed dial leaves no state behind.
     member.doubt(&one.unwrap());
     scene.wires.cut(key(0), key(1));
     scene.pass(Duration::from_secs(1)).await;
@@ -901,7 +901,7 @@ async fn a_blob_comes_over_a_link_for_blobs_and_over_the_one_there_is() {
     let member = scene.members[0].as_ref().unwrap();
     for can_dial in [true, false] {
         if !can_dial {
-            // As behind a NAT: the control link stands, and nobody can be dialled.
+            // As behind a NAT: the control link stays up, but no site can be dialled.
             scene.wires.doors.lock().unwrap().clear();
             member.links.clear();
         }

@@ -1,7 +1,8 @@
-//! Two machines under one key, as their neighbour sees them: a copy of a data directory was started. Each ends the link of the
-//! other by beginning its own, in turns. Owns from where the links came that were ended so.
+//! Detection of two machines under one key, as after starting a copy of a data directory. They take turns displacing
+//! each other's link at a neighbour. Holds the addresses of the displaced links.
 //!
-//! One machine that changes between two networks looks the same for a while. So it is no fault; it explains one.
+//! One machine that switches between two networks looks the same for a while. A detection is therefore not a violation;
+//! it only explains one.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,23 +10,23 @@ use std::time::Duration;
 
 use protocol::identity::NodeKey;
 
-/// For how long a return explains what is wrong with a peer.
+/// The time for which a detection explains a peer's violations.
 const EXPLAINS: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Clone, Copy, Debug)]
 struct Swapped {
-    /// Where the link came from that another ended last.
+    /// The address of the last displaced link.
     before: SocketAddr,
-    /// When one came from there again, while the other was in use.
+    /// The time a link came from that address again while the other was in use.
     back: Option<Duration>,
 }
 
-/// See the module. As many as there are peers.
+/// The displaced links, with at most one entry per peer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Swaps(BTreeMap<NodeKey, Swapped>);
 
 impl Swaps {
-    /// A peer began a link, and with that ended one that it had begun and that was in use.
+    /// Records that a peer's new inbound link displaced its active inbound link.
     pub(super) fn swapped(&mut self, peer: NodeKey, old: SocketAddr, new: SocketAddr, now: Duration) {
         if old == new {
             return;
@@ -43,7 +44,7 @@ impl Swaps {
         back.is_some_and(|back| now.saturating_sub(back) < EXPLAINS)
     }
 
-    /// Forgets all but these.
+    /// Removes the peers for which `is_there` is false.
     pub(super) fn keep(&mut self, is_there: impl Fn(&NodeKey) -> bool) {
         self.0.retain(|peer, _| is_there(peer));
     }

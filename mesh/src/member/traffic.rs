@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use crate::link::LinkFigures;
 
-/// Bytes per second from which a blob link counts by itself. A link that only carried a question stays below.
+/// The rate in bytes per second above which a blob link is listed by itself. A link that only carried a query stays
+/// below it.
 const TRANSFER: u64 = 16 * 1024;
 
 /// One entry for each peer with a control link, and then for each other peer with which blobs are moving.

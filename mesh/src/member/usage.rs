@@ -1,8 +1,8 @@
-//! How much of its [`RecordAllowance`] each author has used at this site.
+//! Each author's usage of its [`RecordAllowance`] at this site.
 //!
-//! Totals are counted from the store at each start; rates start afresh. The keeper admits and counts records, and the
-//! actor reads the result. A record is admitted while its author is below the limit, so a site that copies the records
-//! of a full author finds it full too.
+//! Totals are counted from the store at each start; rates start afresh. The ingest task admits and counts records, and
+//! the actor reads the result. A record is admitted while its author is below the limit, so a site that copies the
+//! records of a full author finds it full too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,19 +21,19 @@ pub(super) fn account(record: &RecordInfo, trust_scope: &ScopeId) -> AuthorAccou
     AuthorAccount { author: record.author, bears_on_trust: record.endorses || record.notice.scope == *trust_scope }
 }
 
-/// What a record of this size counts.
+/// Returns the weight of a record of this size.
 pub(super) fn weight(bytes: u32) -> u64 {
     u64::from(bytes).max(RECORD_WEIGHT)
 }
 
-/// Which limit an author has met, the least serious first.
+/// The limit that an author has reached, least serious first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RecordLimitState {
     /// It has used four fifths of its total.
     Near,
     /// It writes faster than a neighbour accepts.
     Slowed,
-    /// It has used its room for records about trust.
+    /// It has used its quota for trust records.
     TrustFull,
     /// It has written to too many scopes.
     ScopesFull,
@@ -96,7 +96,7 @@ pub(super) struct Limited {
     pub(super) credits: BTreeMap<NodeKey, u64>,
 }
 
-/// See the module. Clones share their counts.
+/// The usage of all authors. Clones share their counts.
 #[derive(Clone, Debug)]
 pub(super) struct AuthorUsage {
     trust_scope: ScopeId,
@@ -118,7 +118,8 @@ impl AuthorUsage {
         self.authors().entry(author).or_default().add(record, bears_on_trust, is_direct);
     }
 
-    /// Which of these records, each with its sender, fit in. They are counted only when the store finds them new.
+    /// Returns whether each record, given with its sender, is within the limits. Records are counted only when the
+    /// store finds them new.
     pub(super) fn admit(
         &self,
         records: impl Iterator<Item = (NodeKey, RecordInfo)>,
@@ -152,7 +153,7 @@ impl AuthorUsage {
         records.map(fits).collect()
     }
 
-    /// Who is at or near a limit now.
+    /// Returns the authors that are at or near a limit.
     pub(super) fn limited(&self, roster: &dyn Roster, now: Duration) -> Limited {
         let mut limited = Limited::default();
         for (&author, used) in self.authors().iter_mut() {

@@ -1,8 +1,8 @@
-//! What the machines say to each other on a control link: heads of streams, and what a frame in them is.
+//! The wire format of a control link: stream heads and their frames.
 //!
-//! Each side opens three streams for what it says in passing, so that records that come too fast can wait ([`CAST`])
-//! without holding up who is there ([`TALK`]) or what is urgent ([`URGENT`]); and one stream for each reconciliation
-//! ([`MEET`]), on which both speak. All other heads are the node's ([`crate::ports::Services`]).
+//! Each side opens three streams for one-way messages, so that a backlog of records ([`CAST`]) does not delay presence
+//! ([`TALK`]) or urgent records ([`URGENT`]). Each reconciliation has its own two-way stream ([`MEET`]). All other
+//! heads belong to the node ([`crate::ports::Services`]).
 
 use bytes::Bytes;
 use protocol::broadcast::EncodedRecord;
@@ -21,43 +21,44 @@ pub(super) const URGENT: &[u8] = b"urgent/1";
 /// The head of the stream of a reconciliation.
 pub(super) const MEET: &[u8] = b"meet/1";
 
-/// The head of the stream on which a site says which records it declines.
+/// The head of the stream on which a site states which records it declines.
 pub(super) const DECLINE: &[u8] = b"decline/1";
 
-/// The head of the question where a site may be found: its key, answered by addresses.
+/// The head of an address lookup. The request is a site's key; the response is its addresses.
 pub(super) const WHERE: &[u8] = b"where/1";
 
-/// The head of the question from where the peer that asks is seen; answered by one address, or none.
+/// The head of a request for the sender's observed address. The response is one address or none.
 pub(super) const SEEN: &[u8] = b"seen/1";
 
-/// The head of the wish to meet a site: its key, answered by addresses when it was told.
+/// The head of a request for an introduction. The request is a site's key; the response is its addresses if it was
+/// notified.
 pub(super) const INTRODUCE: &[u8] = b"introduce/1";
 
-/// The head under which a site is told who dials it now, and from where.
+/// The head of an introduction, which names the dialling site and its addresses.
 pub(super) const INTRODUCED: &[u8] = b"introduced/1";
 
-/// Most bytes of a question about the way, and of its answer.
+/// The maximum size of a connectivity request or response in bytes.
 pub(super) const MAX_WAY: usize = 1024;
 
-/// Bytes of records put together in one frame of a reconciliation, unless one record needs more.
+/// The bytes of records batched into one reconciliation frame, unless a single record needs more.
 pub(super) const BATCH: usize = 64 * 1024;
 
-/// Most bytes of a frame of [`TALK`].
+/// The maximum size of a [`TALK`] frame in bytes.
 pub(super) const MAX_TALK: usize = max(presence::MAX_MESSAGE, max(holdings::MAX_MESSAGE, overlay::MAX_MESSAGE)) + 1;
 
-/// Most bytes of a frame of [`CAST`] and [`URGENT`].
+/// The maximum size of a [`CAST`] or [`URGENT`] frame in bytes.
 pub(super) const MAX_CAST: usize = broadcast::MAX_MESSAGE;
 
 const fn max(a: usize, b: usize) -> usize {
     if a > b { a } else { b }
 }
 
-/// A frame of [`TALK`].
+/// Encodes a [`TALK`] frame.
 pub(super) fn talk(topic: GossipTopic, message: &[u8]) -> Bytes {
     [&[tag(topic)], message].concat().into()
 }
 
-/// Reads what [`talk`] wrote.
+/// Decodes a frame encoded by [`talk`].
 pub(super) fn read_talk(frame: &Bytes) -> Option<(GossipTopic, Bytes)> {
     let topic = [GossipTopic::Overlay, GossipTopic::Presence, GossipTopic::Holdings];
     let topic = topic.into_iter().find(|topic| frame.first() == Some(&tag(*topic)))?;
@@ -72,10 +73,10 @@ const fn tag(topic: GossipTopic) -> u8 {
     }
 }
 
-/// Most bytes of a frame of [`MEET`]: a record of the greatest size and what stands around it.
+/// The maximum size of a [`MEET`] frame in bytes: the largest record plus its envelope.
 pub(super) const MAX_PART: usize = broadcast::MAX_MESSAGE + BATCH;
 
-/// Sheets in frames of about [`BATCH`] bytes each, in their order.
+/// Packs records in order into frames of about [`BATCH`] bytes.
 pub(super) fn records(sheets: Vec<EncodedRecord>) -> Vec<ReconcileFrame> {
     let mut parts = Vec::new();
     let (mut batch, mut bytes) = (Vec::new(), 0);

@@ -1,4 +1,4 @@
-//! `portolan audit list`, `verify` and `export`: what was done, and whether the log of it is what was written.
+//! `portolan audit list`, `verify` and `export`: reading the audit log and checking its integrity.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::words::{count, table};
 use storage::audit::verify::verify_now;
 use storage::audit::{AuditError, EventType, export};
 
-/// Most entries of one answer of a node.
+/// The maximum number of entries in one response.
 const PAGE: usize = 100;
 
 #[derive(Debug, Subcommand)]
@@ -78,7 +78,7 @@ fn usage(cause: String) -> Failure {
     Failure::new(Code::Usage, cause)
 }
 
-/// A time as people write it, in milliseconds since 1970.
+/// Parses a user-supplied time into milliseconds since 1970.
 fn moment(text: &str) -> Result<Timestamp, Failure> {
     let whole = if text.len() == 10 { format!("{text}T00:00:00Z") } else { text.to_owned() };
     let at = OffsetDateTime::parse(&whole, &Rfc3339).ok();
@@ -91,14 +91,14 @@ fn times(since: Option<&str>, until: Option<&str>) -> Result<(Option<Timestamp>,
     Ok((since.map(moment).transpose()?, until.map(moment).transpose()?))
 }
 
-/// The same time as a node reads it: UTC, seconds.
+/// Formats a time for the node: UTC, in whole seconds.
 fn written(at: Timestamp) -> String {
     let at = i64::try_from(at.as_secs()).ok().and_then(|at| OffsetDateTime::from_unix_timestamp(at).ok());
     let text = at.and_then(|at| at.format(&Rfc3339).ok()).unwrap_or_default();
     text.trim_end_matches('Z').to_owned()
 }
 
-/// A value of a question: what has a meaning there is written so that it has none, twice, for it is read twice.
+/// Appends a query value. Special characters are escaped twice, because the value is decoded twice.
 fn value(out: &mut String, text: &str) -> Result<(), Failure> {
     if text.contains(',') {
         return Err(usage(format!("{text:?}: a filter can't contain a comma")));
@@ -114,7 +114,7 @@ fn value(out: &mut String, text: &str) -> Result<(), Failure> {
 }
 
 impl List {
-    /// The path of the question, without the page.
+    /// Returns the request path, without pagination.
     fn path(&self) -> Result<String, Failure> {
         let mut q = Vec::new();
         let mut ask = |key: &str, sign: &str, text: &str| {
@@ -163,7 +163,7 @@ impl List {
             let mut found: Vec<Received<AuditLogExt>> =
                 connection.get(&format!("{path}&page={page}&page_size={size}"))?;
             let last = found.len() < size;
-            // Entries that came meanwhile move the others to later pages.
+            // New entries shift the others to later pages.
             let seen = all.last().map_or(i64::MAX, |act| act.id);
             found.retain(|act| act.id < seen);
             all.append(&mut found);
@@ -210,7 +210,7 @@ impl Audit {
     }
 }
 
-/// Why an export ended early.
+/// The reason an export ended early.
 enum Stop {
     Audit(AuditError),
     Output(Failure),
@@ -256,7 +256,7 @@ fn verify(session: &mut Session<'_>) -> Result<Exit, Failure> {
     Ok(if found.broken.is_some() { Exit::VerificationFailed } else { Exit::Ok })
 }
 
-/// What a walk found, in one line or two.
+/// Formats the result of a verification in one or two lines.
 fn verified(found: &AuditVerification) -> String {
     let AuditVerification { files, entries, purged, head, .. } = found;
     let (entries, files) = (count(*entries, "entry", "entries"), count(*files, "file", "files"));
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn pages_are_asked_for_until_there_are_enough_and_none_is_shown_twice() {
-        // One came in between: the second page begins with the last of the first.
+        // An entry was added in between, so the second page starts with the last entry of the first.
         let (connection, client) = canned(&[(200, &acts((101..=200).rev())), (200, &acts((2..=101).rev()))]);
         let found = List { limit: 150, ..List::default() }.ask(&connection).unwrap();
         assert_eq!((found.len(), found[149].id), (150, 51));

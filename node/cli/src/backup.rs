@@ -24,7 +24,7 @@ use storage::layout::OF_THE_DISK;
 /// Time between two lines of progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
-/// Damaged blobs that are named to people; `--output json` has all.
+/// The number of damaged blobs listed in text output; `--output json` has all.
 const NAMED: usize = 10;
 
 /// Write a back-up.
@@ -66,7 +66,7 @@ impl Backup {
         let mut take = |out: &mut dyn Write| backup::take(&source, host.clock.now(), out, &mut progress(session));
         let report = match &stream {
             Some(stream) => take(&mut BufWriter::new(stream)),
-            // A link stays, and the file that it leads to is replaced.
+            // Keep a symlink and replace its target.
             None => {
                 let path = fs::canonicalize(&self.file).unwrap_or_else(|_| self.file.clone());
                 replace_file(&path, |source| BackupError::File { path: path.clone(), source }, take)
@@ -80,7 +80,7 @@ impl Backup {
         Ok(warn_of_gaps(session, &report))
     }
 
-    /// Stdout, a pipe or a device, which is written into; `None` for a file, which is replaced.
+    /// Opens stdout, a pipe or a device for writing; `None` for a regular file, which is replaced instead.
     fn stream(&self) -> Result<Option<File>, Failure> {
         let opened = if self.file == Path::new("-") || self.file == Path::new("/dev/stdout") {
             io::stdout().as_fd().try_clone_to_owned().map(File::from)
@@ -105,7 +105,7 @@ pub(super) fn replace_file<T, E>(
     write: impl FnOnce(&mut dyn Write) -> Result<T, E>,
 ) -> Result<T, E> {
     let part = path.with_added_extension("part");
-    // One that nobody holds a lock on is left of a command that was interrupted.
+    // An unlocked partial file is left over from an interrupted command.
     if let Ok(earlier) = File::open(&part) {
         if matches!(earlier.try_lock(), Err(fs::TryLockError::WouldBlock)) {
             return Err(failed(io::Error::other("another command is writing this file")));
@@ -113,7 +113,7 @@ pub(super) fn replace_file<T, E>(
         fs::remove_file(&part).map_err(failed)?;
     }
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&part).map_err(failed)?;
-    // Some network disks have no locks, and take a back-up all the same.
+    // Some network file systems have no locks, but can still hold a backup.
     drop(file.try_lock());
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let written = write(&mut BufWriter::new(&file)).and_then(|report| {

@@ -120,7 +120,7 @@ fn unwritable(file: &Path, error: &io::Error) -> Failure {
     failure
 }
 
-/// Stdout, a pipe or a device, which is written into; `None` for a file, which is replaced.
+/// Opens stdout, a pipe or a device for writing; `None` for a regular file, which is replaced instead.
 fn open_stream(file: &Path) -> Result<Option<File>, Failure> {
     let opened = if file == Path::new("-") || file == Path::new("/dev/stdout") {
         io::stdout().as_fd().try_clone_to_owned().map(File::from)
@@ -216,7 +216,7 @@ fn next_piece(input: &mut dyn Read, file: &Path) -> Result<Option<Bytes>, Failur
     Ok((!piece.is_empty()).then(|| piece.into()))
 }
 
-/// Tells now and then how many bytes have passed.
+/// Periodically reports the number of bytes transferred.
 struct Progress<'a, 'b> {
     session: &'a mut Session<'b>,
     done: u64,

@@ -1,4 +1,4 @@
-//! Judges the node's HTTPS certificate, for `status` and `doctor` alike.
+//! The check of the node's HTTPS certificate, shared by `status` and `doctor`.
 
 use protocol::Timestamp;
 
@@ -9,7 +9,7 @@ use wire::https::CertificateStatus;
 /// The name of the check.
 const NAME: &str = "https";
 
-/// Fails when clients can't use the certificate, and warns when that lies ahead.
+/// Fails if clients can't use the certificate, and warns if that will happen soon.
 pub(super) fn check(status: &CertificateStatus, now: Timestamp) -> Check {
     let source = &status.source;
     let valid = status.validity.filter(|dates| now <= dates.not_after);

@@ -1,4 +1,4 @@
-//! The node a command acts on: the one of this machine through its socket, or another by URL.
+//! The connection to the node that a command acts on: the local node through its socket, or a remote one by URL.
 
 use std::fmt::Debug;
 use std::io::{self, IsTerminal, Read};
@@ -28,32 +28,32 @@ use ground::world::outbound::{Destination, HttpClient, OutboundError, OutboundHt
 
 /// The socket in the data directory through which the machine's operator talks to the node.
 pub const SOCKET: &str = "portolan.sock";
-/// Time for what answers at once.
+/// The timeout for quick requests.
 pub(super) const SHORT: Duration = Duration::from_secs(30);
-/// Time for what reads everything.
+/// The timeout for requests that read all data.
 pub(super) const LONG: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Items asked for at a time.
+/// The page size of lists.
 const PAGE: usize = 100;
-/// Pages of one list: a million items are more than a terminal wants.
+/// The maximum number of pages in one list: a million items are enough for a terminal.
 const MAX_PAGES: usize = 10_000;
 const CONNECT: Duration = Duration::from_secs(10);
 const MAX_ANSWER: usize = 16 << 20;
 const MAX_PASSWORD: u64 = 4096;
 
-/// A node, and how to talk to it.
+/// An API client for one node.
 #[derive(Debug)]
 pub(super) struct Connection {
     http: Box<dyn OutboundHttp>,
     to: Destination,
     authorization: Option<HeaderValue>,
-    /// Which site is to answer, when it is not the node's own.
+    /// The site that should answer, if not the node's own.
     site: Option<String>,
     warnings: NodeWarnings,
     runtime: tokio::runtime::Runtime,
 }
 
-/// What a node answers.
+/// A node's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Answer {
     /// The status.
@@ -63,19 +63,19 @@ pub(super) struct Answer {
 }
 
 impl Connection {
-    /// The node whose data directory this is.
+    /// Connects to the node of this data directory.
     ///
     /// # Errors
-    /// [`Failure`], when there is no runtime to be had.
+    /// [`Failure`] if the runtime cannot be created.
     pub(super) fn local(data: &Path) -> Result<Self, Failure> {
         let http = Box::new(HttpClient::new(TrustedRoots::System));
         Self::with(http, Destination::Socket(data.join(SOCKET)), None)
     }
 
-    /// The same, as the account that --user names; without one as before.
+    /// Authenticates as the account that --user names, if any.
     ///
     /// # Errors
-    /// [`Failure`]: there is no password for it.
+    /// [`Failure`] if no password is available.
     pub(super) fn with_login(self, global: &Global) -> Result<Self, Failure> {
         let Some(user) = &global.user else { return Ok(self) };
         let authorization = Some(basic(user, &password(global)?)?);
@@ -87,20 +87,20 @@ impl Connection {
         self.site.is_some()
     }
 
-    /// The same, for another site to answer.
+    /// Directs requests to another site.
     pub(super) fn at(self, site: Option<&str>) -> Self {
         Self { site: site.map(str::to_owned), ..self }
     }
 
-    /// The same, with the warnings about its changes added to these.
+    /// Collects the node's warnings about changes in `warnings`.
     pub(super) fn reporting_to(self, warnings: &NodeWarnings) -> Self {
         Self { warnings: warnings.clone(), ..self }
     }
 
-    /// The node at `url`.
+    /// Connects to the node at `url`.
     ///
     /// # Errors
-    /// [`Failure`]: the URL is none, the password is missing, or would go out in clear text.
+    /// [`Failure`] if the URL is invalid, or the password is missing or would be sent in clear text.
     pub(super) fn remote(url: &str, global: &Global) -> Result<Self, Failure> {
         let url = &url_of(url, global)?;
         let given = global.password_file.is_some() || std::env::var_os("PORTOLAN_PASSWORD").is_some();
@@ -108,7 +108,7 @@ impl Connection {
         let login = match saved {
             Some(login) => login,
             None => {
-                // Before a password is asked for that could not be sent.
+                // Check before prompting for a password that could not be sent.
                 if !global.allow_plain {
                     guard(&destination(url)?)?;
                 }
@@ -119,10 +119,10 @@ impl Connection {
         Self::logged_in(url, global, &login)
     }
 
-    /// The node at `url`, for what it tells anyone.
+    /// Connects to the node at `url` without credentials.
     ///
     /// # Errors
-    /// [`Failure`]: the URL is none, or the certificates can't be read.
+    /// [`Failure`] if the URL is invalid or the certificates can't be read.
     pub(super) fn anonymous(url: &str, ca: Option<&Path>) -> Result<Self, Failure> {
         let trust = match ca {
             Some(path) => TrustedRoots::Only(std::fs::read(path).map_err(|error| unreadable(path, &error))?),
@@ -131,10 +131,10 @@ impl Connection {
         Self::with(Box::new(HttpClient::new(trust).through(OutboundProxy::from_environment())), destination(url)?, None)
     }
 
-    /// The node at `url`, by these credentials.
+    /// Connects to the node at `url` with these credentials.
     ///
     /// # Errors
-    /// [`Failure`]: the URL is none, or the password would go out in clear text.
+    /// [`Failure`] if the URL is invalid or the password would be sent in clear text.
     pub(super) fn logged_in(url: &str, global: &Global, login: &Login) -> Result<Self, Failure> {
         let to = destination(url)?;
         if !global.allow_plain && !login.allow_plain {
@@ -148,10 +148,10 @@ impl Connection {
         Self::with(Box::new(HttpClient::new(trust).through(OutboundProxy::from_environment())), to, Some(authorization))
     }
 
-    /// Any destination, over any client.
+    /// Connects to any destination with any HTTP client.
     ///
     /// # Errors
-    /// [`Failure`], when there is no runtime to be had.
+    /// [`Failure`] if the runtime cannot be created.
     pub(super) fn with(
         http: Box<dyn OutboundHttp>,
         to: Destination,
@@ -162,12 +162,12 @@ impl Connection {
         Ok(Self { http, to, authorization, site: None, warnings: NodeWarnings::default(), runtime })
     }
 
-    /// Asks for something.
+    /// Sends a GET and decodes the response.
     pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
         decode(&self.accepted(Method::GET, path, Bytes::new(), SHORT)?)
     }
 
-    /// Has something done that answers with what it did.
+    /// Sends a POST without a body and decodes the response.
     pub(super) fn post<T: DeserializeOwned>(&self, path: &str, within: Duration) -> Result<T, Failure> {
         decode(&self.accepted(Method::POST, path, Bytes::new(), within)?)
     }
@@ -177,12 +177,12 @@ impl Connection {
         self.accepted(Method::POST, path, document.to_string().into(), SHORT).map(drop)
     }
 
-    /// Has something done that answers with nothing.
+    /// Sends a POST without a body and ignores the response body.
     pub(super) fn post_empty(&self, path: &str) -> Result<(), Failure> {
         self.accepted(Method::POST, path, Bytes::new(), SHORT).map(drop)
     }
 
-    /// Sends a JSON document and reads what came of it.
+    /// Posts a JSON document and decodes the response.
     pub(super) fn send_for<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -192,18 +192,18 @@ impl Connection {
         decode(&self.accepted(Method::POST, path, document.to_string().into(), within)?)
     }
 
-    /// Every item of a list, page by page.
+    /// Fetches all pages of a list.
     pub(super) fn list(&self, path: &str) -> Result<Vec<Value>, Failure> {
         self.list_of(path)
     }
 
-    /// The same, with no more of each item than `T` has: for lists of any length.
+    /// Like `list`, but keeps only the fields of `T`, for lists of any length.
     pub(super) fn list_of<T: DeserializeOwned + PartialEq>(&self, path: &str) -> Result<Vec<T>, Failure> {
         let joint = if path.contains('?') { '&' } else { '?' };
         let mut all: Vec<T> = Vec::new();
         for page in 1_usize..=MAX_PAGES {
             let more: Vec<T> = self.get(&format!("{path}{joint}page={page}&page_size={PAGE}"))?;
-            // A page that repeats the last one is the end too, whatever its length: never ask for ever.
+            // A page that repeats the previous one also ends the list, so that this never loops forever.
             let repeated = !more.is_empty() && all.ends_with(&more);
             let ended = more.len() < PAGE || repeated;
             if !repeated {
@@ -216,29 +216,28 @@ impl Connection {
         Err(Failure::new(Code::Refused, format!("more than {} items", PAGE * MAX_PAGES)))
     }
 
-    /// Changes something by a JSON document.
+    /// Sends a PUT with a JSON document.
     pub(super) fn put(&self, path: &str, document: &Value) -> Result<(), Failure> {
         self.accepted(Method::PUT, path, document.to_string().into(), SHORT).map(drop)
     }
 
-    /// Changes a part of something by a JSON document and reads what came of it.
+    /// Sends a PATCH with a JSON document and decodes the response.
     pub(super) fn patch_for<T: DeserializeOwned>(&self, path: &str, document: &Value) -> Result<T, Failure> {
         decode(&self.accepted(Method::PATCH, path, document.to_string().into(), SHORT)?)
     }
 
-    /// Deletes something.
+    /// Sends a DELETE.
     pub(super) fn delete(&self, path: &str) -> Result<(), Failure> {
         self.accepted(Method::DELETE, path, Bytes::new(), SHORT).map(drop)
     }
 
-    /// Deletes an account or a membership; gives back the robots it made, which go on working.
+    /// Deletes an account or a membership. Returns the robots it created, which keep working.
     pub(super) fn delete_maker(&self, path: &str) -> Result<Vec<String>, Failure> {
         let body = self.accepted(Method::DELETE, path, Bytes::new(), SHORT)?;
         // Older nodes answer with an empty body.
         Ok(decode::<Received<RobotsLeft>>(&body).unwrap_or_default().typed.robots)
     }
 
-    /// Waits.
     pub(super) fn pause(&self, clock: &dyn Clock, time: Duration) {
         self.run(async { clock.sleep(time).await });
     }
@@ -248,12 +247,12 @@ impl Connection {
         if answer.status.is_success() { Ok(answer.body) } else { Err(self.refusal(&answer)) }
     }
 
-    /// Any request, any answer.
+    /// Sends a request and returns the response, whatever its status.
     ///
     /// # Errors
-    /// [`Failure`], when there is no answer.
+    /// [`Failure`] if there is no response.
     pub(super) fn ask(&self, method: Method, path: &str, body: Bytes, within: Duration) -> Result<Answer, Failure> {
-        // A project whose name is a number is named, too, never counted.
+        // A numeric project name must be treated as a name, not as an ID.
         let mut request = Request::builder().method(method).uri(path).header("x-is-resource-name", "true");
         if !body.is_empty() {
             request = request.header(CONTENT_TYPE, "application/json");
@@ -266,15 +265,15 @@ impl Connection {
         Ok(Answer { status: answer.status(), body: answer.into_body() })
     }
 
-    /// Does work that asks for several things at once, by [`Connection::exchange`].
+    /// Blocks on a future, which may send concurrent requests with [`Connection::exchange`].
     pub(super) fn run<T>(&self, work: impl Future<Output = T>) -> T {
         self.runtime.block_on(work)
     }
 
-    /// Any request as it is, any answer with its headers.
+    /// Sends a raw request and returns the response with its headers, whatever its status.
     ///
     /// # Errors
-    /// [`Failure`], when there is no answer.
+    /// [`Failure`] if there is no response.
     pub(super) async fn exchange(
         &self,
         mut request: http::request::Builder,
@@ -295,10 +294,10 @@ impl Connection {
         self.http.request(&self.to, request, bounds).await.map_err(|error| self.no_answer(&error))
     }
 
-    /// Posts a body of any length, piece by piece. The answer goes to `answer` in the same way, or is returned.
+    /// Posts a streaming body. The response is streamed to `answer`, or else returned.
     ///
     /// # Errors
-    /// [`Failure`], also for an answer that is no success.
+    /// [`Failure`], also for an unsuccessful status.
     pub(super) async fn stream(
         &self,
         path: &str,
@@ -345,7 +344,7 @@ impl Connection {
                 Failure::new(Code::Denied, cause).next("the same command as the user the node runs as")
             }
             OutboundError::Connect(_) => Failure::new(Code::Unreachable, cause).next(match &self.to {
-                // The node of this very directory, of which there is never a second.
+                // The directory already holds a node's data, so suggest starting that node.
                 Destination::Socket(socket) if socket.parent().is_some_and(keeps_data) => {
                     "start that node (systemctl start portolan, or portolan serve as before), or --data DIR with a running one"
                 }
@@ -360,7 +359,7 @@ impl Connection {
         }
     }
 
-    /// The URL with the other scheme, when the answer is of one who speaks that.
+    /// Returns the URL with the other scheme if the error shows that the server uses it.
     fn other_scheme(&self, error: &OutboundError) -> Option<String> {
         match (&self.to, error) {
             (Destination::Tls { .. }, OutboundError::Tls(error)) => {
@@ -380,7 +379,7 @@ impl Connection {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
                 let denied = Failure::new(Code::Denied, said);
                 match self.to {
-                    // Whoever may speak to it there is its operator: what was said is the reason.
+                    // A caller on the socket is the operator, so the node's message is the whole reason.
                     Destination::Socket(_) if answer.status == StatusCode::FORBIDDEN => denied,
                     Destination::Socket(_) => {
                         denied.next("--user NAME with its password, by --password-file or PORTOLAN_PASSWORD")
@@ -399,7 +398,7 @@ impl Connection {
         }
     }
 
-    /// The node, as people know it.
+    /// The node's display name.
     pub(super) fn name(&self) -> String {
         match &self.to {
             Destination::Socket(path) => path.display().to_string(),
@@ -417,7 +416,7 @@ pub(super) fn speaks_no_tls(error: &io::Error) -> bool {
     matches!(cause, Some(rustls::Error::InvalidMessage(_)))
 }
 
-/// What an error body says, with its code.
+/// Formats the messages and codes of an error body.
 fn said(body: &[u8]) -> Option<String> {
     let errors: ErrorBody = serde_json::from_slice(body).ok()?;
     let said: Vec<_> = errors.errors.iter().map(|one| format!("{} ({})", one.message, one.code)).collect();
@@ -438,11 +437,11 @@ pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     })
 }
 
-/// The URL of a node that may be named as registries are, `HOST:PORT`: the one somebody is logged in at; else it is asked by HTTPS,
-/// and in clear text when it speaks no TLS and is on this machine, or that was said.
+/// Resolves a node's name, which may be `HOST:PORT`, to a URL. Prefers the URL of a saved login, then HTTPS. Uses plain
+/// HTTP if the node has no TLS and is on this machine or plain HTTP was allowed.
 ///
 /// # Errors
-/// [`Failure`]: there is no node of that name, or only in clear text.
+/// [`Failure`] if there is no such node, or it only uses plain HTTP.
 pub(super) fn url_of(named: &str, global: &Global) -> Result<String, Failure> {
     if named.contains("://") {
         destination(named)?;
@@ -460,16 +459,16 @@ pub(super) fn url_of(named: &str, global: &Global) -> Result<String, Failure> {
     let Err(error) = asked.run(asked.http.request(&to, request, bounds)) else { return Ok(secure) };
     let here = matches!(&to, Destination::Tls { host, .. } if is_this_machine(host));
     match asked.other_scheme(&error) {
-        // Without a port each scheme has its own.
+        // Without an explicit port, each scheme has its own default.
         Some(_) if here || global.allow_plain => Ok(format!("http://{named}")),
         Some(_) | None => Err(asked.no_answer(&error)),
     }
 }
 
-/// Whether anybody answers there, whom a password may be sent.
+/// Checks that a server answers at the URL and may be sent a password.
 ///
 /// # Errors
-/// [`Failure`]: nobody does, not in this way, or others could read it.
+/// [`Failure`] if no server answers with this scheme, or others could read the password.
 pub(super) fn greet(url: &str, global: &Global) -> Result<(), Failure> {
     if !global.allow_plain {
         guard(&destination(url)?)?;
@@ -496,7 +495,7 @@ pub(super) fn destination(url: &str) -> Result<Destination, Failure> {
     }
 }
 
-/// Refuses a way on which a password could be read by others.
+/// Rejects a destination for which a password would travel in clear text.
 fn guard(to: &Destination) -> Result<(), Failure> {
     if let Destination::Plain { host, .. } = to
         && !is_this_machine(host)
@@ -511,8 +510,8 @@ fn is_this_machine(host: &str) -> bool {
     host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
-/// The password: from a file, from stdin (`-`), from the environment, or from whoever sits at the terminal. Never from a flag,
-/// which others can see.
+/// Reads the password from a file, stdin (`-`), the environment or a prompt. Never from a flag, which other users can
+/// see.
 pub(super) fn password(global: &Global) -> Result<String, Failure> {
     let text = match &global.password_file {
         Some(path) if path.as_os_str() == "-" => read_bounded(io::stdin().lock(), path)?,
@@ -536,7 +535,7 @@ pub(super) fn read_bounded(from: impl Read, path: &Path) -> Result<String, Failu
     text::read_from(from, MAX_PASSWORD).map_err(|error| unreadable(path, &error))
 }
 
-/// The text of a file, or of stdin when that is called `-`, of at most so many bytes.
+/// Reads at most `most` bytes of text from a file, or from stdin for `-`.
 ///
 /// # Errors
 /// [`Code::Unreadable`].

@@ -1,4 +1,4 @@
-//! What a command makes of each answer, and a client without a network for the tests of commands.
+//! Tests of response handling, and a mock client for the tests of commands.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::*;
 use crate::exit::Exit;
 use ground::world::outbound::Answered;
 
-/// A client that answers from a list and keeps what was asked.
+/// A client that returns canned responses and records the requests.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Canned {
     answers: Arc<Mutex<Vec<(u16, String)>>>,
@@ -25,7 +25,7 @@ impl OutboundHttp for Canned {
     }
 }
 
-/// A connection to a node that answers so.
+/// Returns a connection that gives these responses.
 pub(crate) fn canned(answers: &[(u16, &str)]) -> (Connection, Canned) {
     let client = Canned::default();
     *client.answers.lock().unwrap() = answers.iter().map(|(status, body)| (*status, (*body).into())).collect();
@@ -98,7 +98,7 @@ fn a_password_does_not_leave_in_clear_text() {
     assert!(failure.cause.contains("clear text"));
 }
 
-/// Answers whoever comes in this way, until the process ends; its address.
+/// Starts a server that sends these bytes to every client until the process ends. Returns its address.
 #[expect(clippy::disallowed_methods, reason = "commands block, and so does who answers them")]
 fn answering(with: &'static [u8]) -> String {
     use std::io::{Read, Write};
@@ -122,7 +122,7 @@ fn a_node_is_named_as_registries_are_and_the_other_scheme_is_told() {
     let failure = greet(&format!("https://{plain}"), &global).unwrap_err();
     assert!(failure.cause.ends_with("does not use TLS"), "{}", failure.cause);
     assert!(failure.next.unwrap().contains(&format!("http://{plain}")));
-    // An alert, as a server sends it to whom it does not understand.
+    // The TLS alert that a server sends to a client it does not understand.
     let secure = answering(b"\x15\x03\x03\x00\x02\x02\x32");
     let failure = greet(&format!("http://{secure}"), &global).unwrap_err();
     assert_eq!((failure.code, failure.next), (Code::Tls, Some(format!("https://{secure}"))));

@@ -20,7 +20,7 @@ use super::transport::{API, artifact, image, number, project, raw, repository, s
 use super::typed::{Field, listing, or_empty, when};
 use super::words::bytes;
 
-/// Names of tags asked for at a time.
+/// The page size for tag names.
 const NAMES: usize = 1000;
 
 const REPOSITORIES: [Field<RepositoryInfo>; 5] = [
@@ -198,7 +198,7 @@ impl Artifact {
 }
 
 impl Labelled {
-    /// The number of the label.
+    /// Looks up the label's ID.
     fn id(&self, node: &Connection) -> Result<i64, Failure> {
         let (of, _) = image(&self.name)?;
         let project = of.split('/').next().unwrap_or_default();
@@ -256,8 +256,8 @@ pub(super) fn list_tags(session: &mut Session<'_>, name: &str) -> Result<Exit, F
     session.print_list(&TAGS, &tags)
 }
 
-/// All tags of a repository, by name, and whether they are all. The list of artifacts has the first of each, and none of what speaks
-/// about another: the rest is asked for by what clients are told, if one may hear that.
+/// Returns a repository's tags by name, and whether the list is complete. The artifact list has only the first tags of
+/// each artifact and omits referrers, so the rest come from the registry's tag list, if the caller may read it.
 fn tags(node: &Connection, name: &str) -> Result<(Vec<Received<Tag>>, bool), Failure> {
     /// The tags of an artifact, each with its own JSON.
     #[derive(PartialEq, Deserialize)]
@@ -290,7 +290,7 @@ fn tags(node: &Connection, name: &str) -> Result<(Vec<Received<Tag>>, bool), Fai
     Ok((tags.into_values().collect(), true))
 }
 
-/// What clients are told: the names of all tags.
+/// Fetches all tag names from the registry's tag list.
 fn names(node: &Connection, name: &str) -> Result<Vec<String>, Failure> {
     #[derive(Deserialize)]
     struct Page {
@@ -300,7 +300,7 @@ fn names(node: &Connection, name: &str) -> Result<Vec<String>, Failure> {
     loop {
         let last = all.last().map(|last| format!("&last={}", segment(last))).unwrap_or_default();
         let Page { tags } = node.get(&format!("/v2/{name}/tags/list?n={NAMES}{last}"))?;
-        // Names go up: a page that does not is no next one.
+        // Names ascend, so a page that does not advance ends the list.
         if tags.first().is_none_or(|first| all.last().is_some_and(|last| first <= last)) {
             return Ok(all);
         }
@@ -308,14 +308,14 @@ fn names(node: &Connection, name: &str) -> Result<Vec<String>, Failure> {
     }
 }
 
-/// Makes a tag for an artifact.
+/// Tags an artifact.
 pub(super) fn add_tag(session: &mut Session<'_>, name: &str, tag: &str) -> Result<Exit, Failure> {
     let request = TagReq { name: Some(tag.into()), ..TagReq::default() };
     session.connection()?.send(&format!("{}/tags", artifact(name)?), &request_body(&request))?;
     session.done(tag, &json!({ "artifact": name, "tag": tag }))
 }
 
-/// Deletes a tag; what it named stays.
+/// Deletes a tag but not its artifact.
 pub(super) fn delete_tag(session: &mut Session<'_>, name: &str) -> Result<Exit, Failure> {
     let (of, tag) = image(name)?;
     if of.contains('@') || tag.contains(':') {

@@ -60,7 +60,7 @@ fn manifests(number: u64) -> String {
     count(number, "deleted manifest", "deleted manifests")
 }
 
-/// What is on hold, for `status` and `gc`; empty if nothing is.
+/// Summarizes the delete holds for `status` and `gc`; empty if there are none.
 pub(super) fn held_text(held: &HoldTotals) -> String {
     let mut text = String::new();
     if let Some(next) = held.next_end {

@@ -1,4 +1,5 @@
-//! `portolan login` at an `OpenID` Connect provider: the person confirms a code in any browser, and the node answers with a key.
+//! `portolan login` at an `OpenID` Connect provider: the user confirms a code in any browser, and the node returns a
+//! key.
 
 use std::time::Duration;
 
@@ -13,11 +14,11 @@ use crate::failure::{Code, Failure};
 use crate::plain::line;
 use crate::transport::API;
 
-/// How long the node may take to ask an authority and the provider.
+/// The timeout for the node to contact an authority and the provider.
 const ANSWER: Duration = Duration::from_secs(120);
-/// What a pause grows by when the provider asks for that (RFC 8628, 3.5).
+/// The increase of the polling interval when the provider requests it (RFC 8628, 3.5).
 const SLOWER: Duration = Duration::from_secs(5);
-/// Polls in a row that may find the provider away.
+/// The number of consecutive polls that may fail to reach the provider.
 const RETRIES: u32 = 3;
 
 /// The names of a node's providers. A node of an older version has none.
@@ -40,7 +41,7 @@ pub(super) fn run(session: &mut Session<'_>, node: &Connection, provider: &str) 
         return Err(Failure::new(Code::NotFound, format!("{} has no provider {provider:?}", node.name())).next(next));
     }
     let begun: DeviceLogin = node.send_for("/c/oidc/device", &json!({ "provider": provider }), ANSWER)?;
-    // Also with --quiet: nothing happens until the person has read this.
+    // Print even with --quiet: nothing happens until the user has read this.
     session.terminal.instruct(&format!("Open {} and confirm the code {}", line(&begun.url), line(&begun.user_code)));
     let (clock, body) = (&*session.host.clock, json!({ "provider": provider, "ticket": begun.ticket }).to_string());
     let until = clock.monotonic().saturating_add(Duration::from_secs(begun.expires_in));

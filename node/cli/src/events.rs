@@ -1,4 +1,4 @@
-//! `portolan events`: what happened in projects, from the start or from a cursor.
+//! `portolan events`: project events, from the start or from a cursor.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::plain::line;
 use crate::terminal::Format;
 use crate::transport::{API, project, segment};
 
-/// The pause between two questions while following, and after the node could not be reached.
+/// The pause between polls while following, and after the node could not be reached.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
 
 /// Which events.

@@ -1,31 +1,31 @@
 //! Exit codes: part of the interface, for scripts.
 
-/// How a command ended.
+/// The exit code of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Exit {
-    /// Done.
+    /// Success.
     Ok = 0,
-    /// It failed, and none of the others says why.
+    /// A failure that no other code covers.
     Failure = 1,
     /// The command line or the configuration is wrong.
     Usage = 2,
-    /// What was named is not there.
+    /// The named item does not exist.
     NotFound = 3,
     /// Not allowed, or not logged in.
     Denied = 4,
-    /// It is there already, or changed meanwhile.
+    /// The item already exists, or changed concurrently.
     Conflict = 5,
     /// The node can't be reached.
     Unreachable = 6,
-    /// It works, but not as it should.
+    /// It works, but is degraded.
     Degraded = 7,
-    /// Something is not what its digest says.
+    /// Content does not match its digest.
     VerificationFailed = 8,
 }
 
 impl Exit {
-    /// All of them, in the order of their numbers.
+    /// All codes, in numeric order.
     pub const ALL: [Self; 9] = [
         Self::Ok,
         Self::Failure,
@@ -38,13 +38,13 @@ impl Exit {
         Self::VerificationFailed,
     ];
 
-    /// The number the process ends with.
+    /// The numeric exit code.
     #[must_use]
     pub const fn number(self) -> u8 {
         self as u8
     }
 
-    /// What it means, for the reference.
+    /// The description for the reference.
     #[must_use]
     pub const fn meaning(self) -> &'static str {
         match self {

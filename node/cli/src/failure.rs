@@ -1,18 +1,18 @@
-//! What a command that failed tells: a stable code, the cause in one line, and what to type next.
+//! The error report of a failed command: a stable code, a one-line cause, and a suggested next step.
 
 use serde::Serialize;
 
 use super::exit::Exit;
 use ground::config::origin::ConfigError;
 
-/// What kind of failure, with a number that stays.
+/// The kind of failure, with a stable number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Code {
     /// The configuration is wrong.
     Config,
-    /// Flags that don't go together, or one that is missing.
+    /// Flags conflict, or one is missing.
     Usage,
-    /// Nobody said yes.
+    /// The action was not confirmed.
     Unconfirmed,
     /// A file could not be read.
     Unreadable,
@@ -20,32 +20,32 @@ pub enum Code {
     Unreachable,
     /// The node did not answer in time.
     Late,
-    /// No trust in the node's certificate, or it has none.
+    /// The node's certificate is untrusted or missing.
     Tls,
     /// Not logged in, or not allowed.
     Denied,
-    /// What was named is not there.
+    /// The named item does not exist.
     NotFound,
-    /// It is there already.
+    /// The item already exists.
     Conflict,
     /// The node refused, or failed.
     Refused,
-    /// What answered does not speak like a node.
+    /// The response does not look like a node's.
     Unexpected,
     /// The node could not serve.
     Serve,
-    /// The index could not be made again.
+    /// The index could not be rebuilt.
     Rebuild,
     /// A back-up could not be taken or restored.
     Backup,
-    /// A file is no back-up, or a damaged one.
+    /// The file is not a backup, or is damaged.
     BadBackup,
-    /// The answer could not be written out.
+    /// The output could not be written.
     Output,
 }
 
 impl Code {
-    /// All of them.
+    /// All codes.
     pub const ALL: [Self; 17] = [
         Self::Config,
         Self::Usage,
@@ -66,7 +66,7 @@ impl Code {
         Self::Output,
     ];
 
-    /// The number, its meaning, and how the process ends.
+    /// Returns the number, its meaning, and the exit code.
     const fn facts(self) -> (&'static str, &'static str, Exit) {
         match self {
             Self::Config => ("E1001", "the configuration is invalid", Exit::Usage),
@@ -97,13 +97,13 @@ impl Code {
         self.facts().0
     }
 
-    /// What it means, for the reference.
+    /// The description for the reference.
     #[must_use]
     pub const fn meaning(self) -> &'static str {
         self.facts().1
     }
 
-    /// How the process ends.
+    /// The exit code.
     #[must_use]
     pub const fn exit(self) -> Exit {
         self.facts().2
@@ -116,17 +116,17 @@ impl Serialize for Code {
     }
 }
 
-/// Why a command failed.
+/// The error of a failed command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Failure {
-    /// What kind.
+    /// The kind of failure.
     pub code: Code,
     /// The cause, in one line.
     pub cause: String,
-    /// More lines, where one thing is not all that is wrong.
+    /// Additional lines, if there are several errors.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub details: Vec<String>,
-    /// What to type next.
+    /// The suggested next command.
     pub next: Option<String>,
 }
 
@@ -137,14 +137,14 @@ impl Failure {
         Self { code, cause: cause.into(), details: Vec::new(), next: None }
     }
 
-    /// The same, with what to type next.
+    /// Adds a suggested next command.
     #[must_use]
     pub fn next(mut self, next: impl Into<String>) -> Self {
         self.next = Some(next.into());
         self
     }
 
-    /// A configuration that was refused.
+    /// Creates the failure for an invalid configuration.
     #[must_use]
     pub fn config(errors: &[ConfigError]) -> Self {
         let cause = match errors.len() {

@@ -30,7 +30,7 @@ pub(super) struct Find {
     forget: Option<String>,
 }
 
-/// An argument that the shell kept together stays one term.
+/// Quotes an argument that contains spaces, so that it stays one term.
 fn quoted(term: &String) -> String {
     if term.contains(' ') && !term.contains('"') { format!("\"{term}\"") } else { term.clone() }
 }

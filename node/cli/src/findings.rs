@@ -15,7 +15,7 @@ use super::transport::{API, artifact, image, segment};
 use super::typed::Field;
 use super::words::count;
 
-/// Findings asked for at a time.
+/// The page size for findings.
 const PAGE: usize = 100;
 
 const COLUMNS: [Field<VulnerabilityItem>; 7] = [
@@ -59,7 +59,7 @@ fn severity(word: &str) -> Result<Severity, &'static str> {
     Severity::from_word(word).ok_or("not a severity")
 }
 
-/// A value that can stand in `q`.
+/// Validates a value for use in `q`.
 fn term(text: &str) -> Result<String, &'static str> {
     if text.is_empty() || text.contains([',', '%']) {
         Err("it must not be empty, or contain , or %")

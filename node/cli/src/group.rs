@@ -21,7 +21,7 @@ const COLUMNS: [Field<UserGroup>; 5] = [
     ("NAME AT THE SOURCE", |group| group.source_group.clone().unwrap_or_default()),
 ];
 
-/// A group whose members are kept here: Harbor's word for it is the kind that no directory answers for.
+/// Harbor's group type for a group that no directory backs, whose members are stored locally.
 pub(super) const KEPT_HERE: i64 = 2;
 
 #[derive(Debug, Subcommand)]
@@ -160,7 +160,7 @@ pub(super) fn named(node: &Connection, name: &str) -> Result<Received<UserGroup>
     groups.into_iter().find(|group| group.group_name == name).ok_or_else(|| absent("group", name))
 }
 
-/// The same as JSON, for `apply`.
+/// Looks up a group and returns it as JSON, for `apply`.
 pub(super) fn find(node: &Connection, name: &str) -> Result<Value, Failure> {
     Ok(named(node, name)?.json)
 }
@@ -169,7 +169,7 @@ fn request(name: &str, kind: i64) -> Value {
     request_body(&UserGroupReq { group_name: Some(name.into()), group_type: Some(kind), ..UserGroupReq::default() })
 }
 
-/// Makes a group. Without a source, its members are kept here.
+/// Creates a group. Without a source, its members are stored locally.
 pub(super) fn create(
     node: &Connection,
     name: &str,
@@ -185,12 +185,12 @@ fn members_path(id: i64) -> String {
     format!("{API}/mesh/usergroups/{id}/members")
 }
 
-/// Who is in a group, by name.
+/// Returns the names of a group's members.
 pub(super) fn members(node: &Connection, id: i64) -> Result<Vec<String>, Failure> {
     Ok(node.read::<GroupMembers>(&members_path(id))?.typed.usernames)
 }
 
-/// Says who is in a group.
+/// Replaces a group's members.
 pub(super) fn set_members(node: &Connection, id: i64, names: &[String]) -> Result<(), Failure> {
     node.put(&members_path(id), &request_body(&GroupMembers { usernames: names.to_vec(), from_source: Vec::new() }))
 }

@@ -1,13 +1,13 @@
-//! Words that other tools taught people: `ls`, `rm -f`, `repo`, `projects`. They are understood, and shown nowhere.
+//! Hidden aliases that users know from other tools: `ls`, `rm -f`, `repo`, `projects`.
 //!
-//! They belong to names, so that a new command called so has them by itself.
+//! They are attached to command names, so a new command with such a name gets them automatically.
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-/// What deletes without a question.
+/// The flag that deletes without confirmation.
 const FORCE: &str = "force";
 
-/// Other names of commands, whatever they belong to.
+/// The aliases of each command name, at any level.
 const OTHERS: [(&str, &[&str]); 18] = [
     ("list", &["ls"]),
     ("delete", &["rm", "remove"]),
@@ -29,7 +29,7 @@ const OTHERS: [(&str, &[&str]); 18] = [
     ("user", &["users"]),
 ];
 
-/// The commands with their other names.
+/// Adds the aliases to all subcommands.
 pub(super) fn known(command: Command) -> Command {
     command.mut_subcommands(|one| {
         let others = OTHERS.iter().find(|(name, _)| *name == one.get_name()).map_or(&[][..], |(_, others)| *others);
@@ -42,7 +42,7 @@ fn force() -> Arg {
     Arg::new(FORCE).short('f').long(FORCE).hide(true).action(ArgAction::SetTrue)
 }
 
-/// Whether a question was answered beforehand in that way.
+/// Whether the force flag was given.
 pub(super) fn is_forced(said: &ArgMatches) -> bool {
     let here = said.try_get_one::<bool>(FORCE).ok().flatten().is_some_and(|forced| *forced);
     here || said.subcommand().is_some_and(|(_, said)| is_forced(said))

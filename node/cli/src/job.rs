@@ -19,7 +19,7 @@ use super::words::{columns, moment, table};
 pub(super) const JOBS: &str = "/api/v2.0/mesh/jobs";
 pub(crate) const SCHEDULES: &str = "/api/v2.0/mesh/job-schedules";
 
-/// How often `--wait` asks for the state of the job.
+/// The interval at which `--wait` polls the job.
 const POLL: Duration = Duration::from_millis(500);
 
 /// The parameters that take a number or a boolean. All others are text, also a project named 2024.

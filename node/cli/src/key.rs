@@ -1,4 +1,4 @@
-//! `portolan key`: access keys, which stand in for a person's password.
+//! `portolan key`: access keys, which replace a user's password.
 
 use clap::Subcommand;
 use serde_json::{Value, json};
@@ -80,7 +80,7 @@ impl KeyCommand {
                     );
                 }
                 session.sure(&format!("Delete the key {name}?"))?;
-                // Two authorities that were apart may each have created a key of this name.
+                // Two partitioned authorities may each have created a key of this name.
                 for key in keys {
                     node.delete(&format!("{path}/{}", number(&key, "/id")?))?;
                 }

@@ -1,8 +1,8 @@
-//! The command line: one file for each group of commands.
+//! The command line, with one file for each group of commands.
 //!
-//! A command gets a [`Session`] and answers with how it ended, or with a [`Failure`]. What a command needs of the
-//! running program (clock, disk, serving) comes in as a [`CommandHost`]: this room starts nothing itself. All output
-//! goes through [`terminal`].
+//! A command gets a [`Session`] and returns an exit code or a [`Failure`]. Its dependencies on the running program
+//! (clock, disk, serving) come in a [`CommandHost`]; this crate starts nothing itself. All output goes through
+//! [`terminal`].
 
 mod apply;
 mod audit;
@@ -87,28 +87,28 @@ pub use nearby::WAITING;
 use terminal::{Format, Terminal};
 use warnings::NodeWarnings;
 
-/// What the program gives to the commands. Made by `app`.
+/// The program's services for commands. Created by `app`.
 #[derive(Clone)]
 pub struct CommandHost {
-    /// Time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
     /// The disk.
     pub file_system: Arc<dyn FileSystem>,
-    /// Runs a node until it is told to stop.
+    /// Runs a node until it is stopped.
     pub serve: Run<()>,
-    /// Makes the index again from what is on the disk, while no node runs; answers with what it found.
+    /// Rebuilds the index from the disk while no node runs. Returns a summary.
     pub rebuild_index: Run<String>,
-    /// Takes up an invitation, while no node runs; answers with what the site is called.
+    /// Accepts an invitation while no node runs. Returns the site's name.
     pub join: Join,
     /// Randomness.
     pub entropy: Arc<dyn Entropy>,
 }
 
-/// Has the program take up an invitation, with what the node has or without. What a person has to do meanwhile is told line by
-/// line.
+/// A callback that accepts an invitation, with or without the node's existing data. It reports instructions for the
+/// user line by line.
 pub type Join = Arc<dyn Fn(Config, String, bool, &mut dyn FnMut(&str)) -> Result<String, String> + Send + Sync>;
 
-/// Something a command has the program do, with an error in one line.
+/// A callback into the program, with a one-line error.
 pub type Run<T> = Arc<dyn Fn(Config) -> Result<T, String> + Send + Sync>;
 
 impl std::fmt::Debug for CommandHost {
@@ -171,7 +171,7 @@ pub struct Global {
 }
 
 impl Cli {
-    /// What a command line says, also in words that other tools taught people.
+    /// Parses a command line, including the hidden aliases.
     fn read(line: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Result<Self, clap::Error> {
         let mut known = habits::known(Self::command());
         let said = known.try_get_matches_from_mut(line)?;
@@ -319,7 +319,7 @@ const DATA_KEYS: &[&str] = &["storage.data"];
 const STORE_KEYS: &[&str] = &["storage", "gc", "limits"];
 
 impl Session<'_> {
-    /// The configuration as far as a command uses it: a mistake in another key must not stop a restore.
+    /// Loads only the keys that a command uses, so that a mistake in another key does not stop a restore.
     fn configuration_of(&self, keys: &'static [&'static str]) -> Result<LoadedConfig, Failure> {
         read(ConfigRequest { only: Some(keys), ..self.wanted(Vec::new()) }).map_err(|errors| Failure::config(&errors))
     }
@@ -335,19 +335,19 @@ impl Session<'_> {
         ConfigRequest { file: self.global.config.clone(), flags: data.into_iter().chain(more).collect(), only: None }
     }
 
-    /// The URL of the node to act on; `None`: it is the one of this machine.
+    /// The URL of the node to act on; `None` for this machine's node.
     fn server(&self) -> Option<String> {
-        // By hand, for commands that act on this machine alone must not stumble over the variable.
+        // Read the variable by hand, so that it does not break local-only commands.
         let variable = || std::env::var("PORTOLAN_SERVER").ok().filter(|url| !url.is_empty());
         self.global.server.clone().or_else(|| if self.global.data.is_none() { variable() } else { None })
     }
 
-    /// Where the node to act on is: where it was said, else the nearest.
+    /// Returns the node to act on: the one specified, or else the nearest.
     fn place(&self) -> Result<Place, Failure> {
         self.server().map_or_else(|| self.near(), |url| Ok(Place::There(url)))
     }
 
-    /// The nearest node, wherever others are.
+    /// Returns the nearest node, ignoring any specified server.
     fn near(&self) -> Result<Place, Failure> {
         let loaded = self.configuration_of(DATA_KEYS)?;
         let data = loaded.config.storage.data;
@@ -377,7 +377,7 @@ impl Session<'_> {
         .map(|connection| connection.at(self.global.site.as_deref()).reporting_to(&self.warnings))
     }
 
-    /// Refuses `--server` for what only this machine can do.
+    /// Rejects `--server` and `--site` for a local-only command.
     fn local_only(&self) -> Result<(), Failure> {
         let said = self.global.server.as_ref().map(|_| "--server").or(self.global.site.as_ref().map(|_| "--site"));
         match said {
@@ -390,7 +390,7 @@ impl Session<'_> {
     }
 }
 
-/// Runs the program: what the command line says, and the process's exit code.
+/// Runs the command on the command line and returns the process's exit code.
 #[must_use]
 pub fn main(host: &CommandHost) -> ExitCode {
     let cli = Cli::read(std::env::args_os()).unwrap_or_else(|error| error.exit());

@@ -1,4 +1,4 @@
-//! The command line as a whole: what parses, and how commands end.
+//! Tests of the whole command line: parsing and exit codes.
 
 use std::time::Duration;
 
@@ -36,12 +36,12 @@ fn host() -> CommandHost {
     }
 }
 
-/// Runs a command line; how it ended, its stdout and its stderr.
+/// Runs a command line. Returns its exit code, stdout and stderr.
 fn portolan(line: &str) -> (Exit, String, String) {
     parsed(line).unwrap()
 }
 
-/// The same; `None` when the line is no command.
+/// Like `portolan`, but `None` if the line does not parse.
 pub(super) fn parsed(line: &str) -> Option<(Exit, String, String)> {
     let cli = Cli::read(["portolan"].into_iter().chain(line.split_whitespace())).ok()?;
     let (terminal, out, err): (Terminal, Written, Written) = captured(cli.global.output, cli.global.quiet);

@@ -1,7 +1,7 @@
-//! `portolan login` and `logout`: the saved logins, in a file that only its owner reads.
+//! `portolan login` and `logout`: the saved logins, in a file that only its owner can read.
 //!
-//! The file is `portolan/logins.json` in the user's directory for configuration. It holds passwords: there is no other
-//! way to log in again by basic authentication, as for every other client of a registry.
+//! The file is `portolan/logins.json` in the user's configuration directory. It holds passwords, because basic
+//! authentication needs them again, as with every other registry client.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,18 +21,18 @@ use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::{device_login, secret};
 
-/// Who one is without saying so.
+/// The default user name.
 pub(super) const ADMIN: &str = "admin";
-/// A file of logins larger than this is none.
+/// The maximum size of the logins file.
 const MAX_FILE: u64 = 1 << 20;
 
-/// A password or secret. Shown by nothing but [`Secret::reveal`].
+/// A password or secret. Only [`Secret::reveal`] exposes it.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(super) struct Secret(String);
 
 impl Secret {
-    /// The secret itself: for sending.
+    /// Returns the secret, for sending.
     pub(super) fn reveal(&self) -> &str {
         &self.0
     }
@@ -54,11 +54,11 @@ impl fmt::Debug for Secret {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Login {
-    /// Who.
+    /// The user name.
     pub(super) user: String,
-    /// By what.
+    /// The password.
     pub(super) password: Secret,
-    /// Believe only certificates signed by these.
+    /// The only CA certificates to trust.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ca: Option<PathBuf>,
     /// Whether the password may go in clear text.
@@ -74,7 +74,7 @@ pub(super) struct Login {
 pub(super) struct Logins(BTreeMap<String, Login>);
 
 impl Logins {
-    /// Those of whoever runs this program; none when there is no file.
+    /// Reads the current user's logins; empty if there is no file.
     ///
     /// # Errors
     /// [`Code::Unreadable`].
@@ -114,17 +114,17 @@ impl Logins {
         written
     }
 
-    /// The login at `url`; of that user alone when one is named.
+    /// Returns the login for `url`. If `user` is given, it must match.
     pub(super) fn of(&self, url: &str, user: Option<&str>) -> Option<Login> {
         self.0.get(key(url)).filter(|login| user.is_none_or(|user| user == login.user)).cloned()
     }
 
-    /// Where somebody is logged in.
+    /// The URLs with a saved login.
     pub(super) fn urls(&self) -> Vec<&str> {
         self.0.keys().map(String::as_str).collect()
     }
 
-    /// The URL of the node that was named so, if somebody is logged in there: `HOST:PORT` does for both schemes.
+    /// Returns the URL of a saved login for this node name. `HOST:PORT` matches both schemes.
     pub(super) fn url_of(&self, named: &str) -> Option<String> {
         let is_named = |url: &&String| {
             url.as_str() == key(named) || url.split_once("://").is_some_and(|(_, rest)| rest == key(named))
@@ -133,12 +133,12 @@ impl Logins {
     }
 }
 
-/// A URL with and without its last slash is one.
+/// Normalizes a URL by removing trailing slashes.
 fn key(url: &str) -> &str {
     url.trim_end_matches('/')
 }
 
-/// Where the logins are, when there is a home for them.
+/// Returns the path of the logins file, if there is a configuration directory.
 fn place() -> Option<PathBuf> {
     let absolute = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let dir = absolute("XDG_CONFIG_HOME").or_else(|| absolute("HOME").map(|home| home.join(".config")))?;
@@ -184,7 +184,7 @@ impl In {
         }
         let global = session.global;
         let url = url_of(&self.url, global)?;
-        // Before a password is asked for that could not be sent.
+        // Check before prompting for a password that could not be sent.
         greet(&url, global)?;
         let path = place_or_why()?;
         let ca = global.ca.as_ref().map(|ca| std::path::absolute(ca).unwrap_or_else(|_| ca.clone()));
@@ -227,7 +227,7 @@ impl In {
     }
 }
 
-/// Whether the node knows who comes. A robot is known and has no page of its own: 412.
+/// Checks that the node accepts the credentials. A robot is accepted but has no user page, so it gets 412.
 fn check(connection: &Connection) -> Result<(), Failure> {
     let answer = connection.ask(Method::GET, "/api/v2.0/users/current", bytes::Bytes::new(), SHORT)?;
     match answer.status {

@@ -79,7 +79,7 @@ fn blobs(number: u64) -> String {
     count(number, "blob", "blobs")
 }
 
-/// What a run did, in one line.
+/// Summarizes a run in one line.
 pub(super) fn gc_text(report: &GcReport, dry_run: bool) -> String {
     let GcReport { examined, freed, unlinked, .. } = report;
     let size = bytes(report.freed_bytes);
@@ -105,7 +105,7 @@ pub(super) fn gc_text(report: &GcReport, dry_run: bool) -> String {
     )
 }
 
-/// What comes back later, a line for each kind; nothing when nothing does.
+/// Formats the space that will be freed later, one line per kind; empty if there is none.
 pub(super) fn coming_text(coming: &Coming) -> String {
     coming_lines(coming, "to free the space of deleted content at once: portolan gc --now")
 }

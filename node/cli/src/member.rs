@@ -1,4 +1,4 @@
-//! `portolan project member` and `project grant`: who may do what in a project.
+//! `portolan project member` and `project grant`: permissions within a project.
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -101,7 +101,7 @@ pub(super) enum Grants {
     },
 }
 
-/// What the interface calls a user or a group.
+/// Returns the API's entity type for a user or a group.
 pub(super) fn kind(group: bool) -> &'static str {
     if group { "g" } else { "u" }
 }
@@ -150,7 +150,7 @@ impl Grants {
     }
 }
 
-/// The number of the role that a typed name means, whatever its letter case.
+/// Looks up a role's ID by name, ignoring case.
 fn role_id(node: &Connection, name: &str) -> Result<i64, Failure> {
     let roles = node.read_all::<Role>(&format!("{API}/mesh/roles"))?;
     Ok(meant(&roles, |role| &role.name, name, "role")?.id)
@@ -173,7 +173,7 @@ fn find(node: &Connection, of: &str, name: &str, group: bool) -> Result<ProjectM
     })
 }
 
-/// Makes somebody a member.
+/// Adds a member.
 pub(super) fn add(node: &Connection, of: &str, name: &str, group: bool, role: &str) -> Result<(), Failure> {
     let mut request = ProjectMember { role_id: Some(role_id(node, role)?), ..ProjectMember::default() };
     if group {
@@ -185,7 +185,7 @@ pub(super) fn add(node: &Connection, of: &str, name: &str, group: bool, role: &s
     node.send(&members_path(of), &request_body(&request))
 }
 
-/// Gives somebody this role, member or not.
+/// Sets the role of a user or group, adding it as a member if necessary.
 pub(super) fn put(node: &Connection, of: &str, name: &str, group: bool, role: &str) -> Result<(), Failure> {
     match find(node, of, name, group) {
         Ok(member) => set_role(node, of, &member, role),
@@ -199,7 +199,7 @@ fn set_role(node: &Connection, of: &str, member: &ProjectMemberEntity, role: &st
     node.put(&format!("{}/{}", members_path(of), member.id), &request_body(&request))
 }
 
-/// Takes a member out, by name.
+/// Removes a member by name.
 pub(super) fn remove_named(node: &Connection, of: &str, name: &str, group: bool) -> Result<(), Failure> {
     remove(node, of, &find(node, of, name, group)?).map(drop)
 }
@@ -212,12 +212,12 @@ fn grants_path(of: &str) -> String {
     format!("{API}/mesh/projects/{}/grants", segment(of))
 }
 
-/// The rights over single repositories of a project.
+/// Lists a project's repository grants.
 pub(super) fn list_grants(node: &Connection, of: &str) -> Result<Vec<Value>, Failure> {
     node.list(&grants_path(of))
 }
 
-/// A right over single repositories, by whose and over which.
+/// Finds a repository grant by subject and pattern.
 ///
 /// # Errors
 /// [`Code::NotFound`].
@@ -236,7 +236,7 @@ pub(super) fn find_grant(
     })
 }
 
-/// Gives somebody a right over some repositories.
+/// Grants a role on some repositories.
 pub(super) fn grant(
     node: &Connection,
     of: &str,
@@ -254,7 +254,7 @@ pub(super) fn grant(
     node.send(&grants_path(of), &request_body(&request))
 }
 
-/// Takes such a right back.
+/// Revokes a repository grant.
 pub(super) fn revoke(node: &Connection, of: &str, grant: &Grant) -> Result<(), Failure> {
     node.delete(&format!("{}/{}", grants_path(of), grant.id))
 }

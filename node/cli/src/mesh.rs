@@ -1,4 +1,4 @@
-//! `portolan mesh`: the subcommands, and which file runs each.
+//! `portolan mesh`: the subcommands and their dispatch.
 
 mod admission;
 mod csv;

@@ -1,4 +1,4 @@
-//! Which node is meant when nobody says so: the one of this folder, the service of this machine, then the one somebody logged in at.
+//! Discovery of the default node: the one in this folder, then this machine's service, then a saved login.
 
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -13,10 +13,10 @@ use super::login::Logins;
 /// The file with the fingerprint of a machine that waits for approval. The waiting process holds a lock on it.
 pub const WAITING: &str = "address.waiting";
 
-/// Where a service keeps its data.
+/// The data directories of a service.
 const SERVICE: [&str; 2] = ["/var/lib/portolan", "/var/lib/private/portolan"];
 
-/// A node, as it is reached.
+/// The location of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Place {
     /// By the socket in its data directory.
@@ -25,20 +25,20 @@ pub(super) enum Place {
     There(String),
 }
 
-/// What is found in a directory.
+/// The result of inspecting a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Seen {
     Nothing,
-    /// A node keeps its data there. It need not run: whoever stands beside it means it, and no other.
+    /// It holds a node's data. That node is selected even if it is not running.
     Node,
-    /// For another user's eyes.
+    /// Only another user may read it.
     Closed,
 }
 
-/// The node that is meant, `folder` being the data directory of one started in this folder.
+/// Finds the default node. `folder` is the data directory of a node started in this folder.
 ///
 /// # Errors
-/// [`Failure`], with where it was looked for.
+/// [`Failure`], listing the places searched.
 pub(super) fn find(folder: &Path) -> Result<Place, Failure> {
     let places: Vec<PathBuf> = std::iter::once(folder.to_owned()).chain(SERVICE.map(PathBuf::from)).collect();
     match find_in(&places, &[]) {
@@ -86,7 +86,7 @@ pub(super) fn keeps_data(place: &Path) -> bool {
     place.join("meta.redb").exists()
 }
 
-/// Why no node answers there, if the machine waits for approval.
+/// Returns the failure to report if the machine is waiting for approval.
 pub(super) fn waiting(place: &Path) -> Option<Failure> {
     let path = place.join(WAITING);
     let file = std::fs::File::open(&path).ok()?;

@@ -1,5 +1,5 @@
-//! Text from outside as a terminal may show it: what would steer the terminal, break a line or turn the direction of writing
-//! is shown by its number.
+//! Escaping of untrusted text for terminals. Control characters, line breaks and direction overrides are shown as code
+//! points.
 
 use std::borrow::Cow;
 
@@ -7,31 +7,31 @@ use unicode_width::UnicodeWidthChar;
 
 use services::directory::is_hidden;
 
-/// What stands at the end of a text that was cut.
+/// The marker at the end of a truncated text.
 const CUT: char = '…';
-/// Most characters for each column of a cell: marks that stand on one another take no width.
+/// The maximum number of characters per column of a cell, as combining marks have no width.
 const MARKS: usize = 8;
 
-/// A text in one line.
+/// Escapes a text as one line.
 #[must_use]
 pub fn line(text: &str) -> Cow<'_, str> {
     if text.contains(is_hidden) { Cow::Owned(escaped(text, |_| false)) } else { Cow::Borrowed(text) }
 }
 
-/// A text whose lines are kept, each after the first behind two spaces: so none can be taken for one of ours.
+/// Escapes a text and indents its later lines by two spaces, so that none can pass for our own output.
 #[must_use]
 pub fn lines(text: &str) -> String {
     escaped(text.trim_end(), |c| c == '\n').replace('\n', "\n  ")
 }
 
-/// A text with its lines as they are.
+/// Escapes a text, keeping its line breaks.
 #[must_use]
 pub fn page(text: &str) -> Cow<'_, str> {
     let is_bad = |c: char| c != '\n' && is_hidden(c);
     if text.contains(is_bad) { Cow::Owned(escaped(text, |c| c == '\n')) } else { Cow::Borrowed(text) }
 }
 
-/// JSON, TOML or PEM with what steers a terminal written as `\uXXXX`. In a string of the first two that means the same.
+/// Escapes control characters in JSON, TOML or PEM as `\uXXXX`. JSON and TOML strings keep their meaning.
 #[must_use]
 pub fn data(text: &str) -> Cow<'_, str> {
     let is_bad = |c: char| !matches!(c, '\n' | '\t') && is_hidden(c);
@@ -49,13 +49,13 @@ fn escaped(text: &str, keep: impl Fn(char) -> bool) -> String {
     out
 }
 
-/// How many columns of a terminal a text takes that has nothing hidden in it.
+/// Returns the display width of a text without control characters.
 #[must_use]
 pub fn width(text: &str) -> usize {
     text.chars().filter_map(UnicodeWidthChar::width).sum()
 }
 
-/// A text in one line and at most so many columns.
+/// Escapes a text as one line, truncated to `most` columns.
 #[must_use]
 pub fn cell(text: &str, most: usize) -> Cow<'_, str> {
     let shown = line(text);
@@ -65,7 +65,7 @@ pub fn cell(text: &str, most: usize) -> Cow<'_, str> {
         if columns > most || count >= most.saturating_mul(MARKS) {
             return Cow::Owned(format!("{}{CUT}", &shown[..cut]));
         }
-        // The end that is shown has to have room for the sign that something is missing.
+        // Leave space for the truncation marker.
         if columns < most {
             cut = at + c.len_utf8();
         }

@@ -24,13 +24,13 @@ const DRY_RUN: &str = "dry-run";
 const OFFLINE: &str = "offline";
 const VERSION: &str = "to-version";
 
-/// How long a plan may take: the wait for a turn, and the time limit of a list.
+/// The timeout for a plan: the wait in the queue plus the time limit of a list.
 const PLAN: Duration = Duration::from_secs(60);
 
 /// Images of a plan that are printed.
 const SHOWN: usize = 20;
 
-/// Adds to the command of the governed kind what only policies have.
+/// Adds the policy-specific arguments and subcommands to the governed kind's command.
 pub(crate) fn extend(command: Command, in_project: bool) -> Command {
     let name = || Arg::new(NAME).value_name("NAME").required(true).help("Name of the policy");
     let switch =

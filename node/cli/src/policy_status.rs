@@ -1,4 +1,4 @@
-//! `portolan policy status` and `portolan policy run`: how far the sites are with the replication policies.
+//! `portolan policy status` and `portolan policy run`: the sites' progress on the replication policies.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -25,16 +25,16 @@ const WAIT: &str = "wait";
 const TIMEOUT: &str = "timeout";
 const MIN_SITES: &str = "min-sites";
 
-/// How long the node may take to ask all sites.
+/// The timeout for the node to query all sites.
 const ANSWER: Duration = Duration::from_secs(60);
 
-/// The pause between two questions grows with the wait, from the first of these to the second.
+/// The minimum and maximum pause between polls; it grows with the wait.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(15));
 
-/// How long a policy that was created at another site may be on its way to the node that is asked.
+/// The time allowed for a policy created at another site to reach the queried node.
 const ARRIVES: Duration = Duration::from_secs(5);
 
-/// How many of a policy's sites a wait needs.
+/// The number of a policy's sites that a wait requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum MinSites {
     Count(usize),

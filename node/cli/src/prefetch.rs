@@ -30,7 +30,7 @@ struct FetchedImage {
     report: PrefetchReport,
 }
 
-/// Where something about an image of a project is asked for.
+/// Returns the API path of an operation on an image of a project.
 pub(super) fn path(image: &str, what: &str) -> Result<String, Failure> {
     let project = image.split_once('/').map(|(project, _)| project).filter(|project| !project.is_empty());
     let project = project

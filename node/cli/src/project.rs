@@ -309,7 +309,7 @@ fn parse(name: &str) -> Result<ProjectName, Failure> {
     name.parse().map_err(|error| Failure::new(Code::Usage, format!("{name:?} is not a valid project name: {error}")))
 }
 
-/// Where what is no other registry's stands about a project.
+/// Returns the path of a project's Portolan-specific settings.
 fn ours(name: &str) -> String {
     format!("{API}/mesh/projects/{}", segment(name))
 }
@@ -329,10 +329,10 @@ fn query(name: Option<&str>, public: bool, owner: Option<&str>) -> String {
     format!("{API}/projects{mark}{}", given.join("&"))
 }
 
-/// Which registries a project stands for: said beside what is set about it, not among that.
+/// The field with the registries that a project proxies. It is sent beside the metadata, not inside it.
 pub(super) const REGISTRIES: &str = "registries";
 
-/// What is sent of a project: what is set about it, and beside that the registries it stands for.
+/// Builds a project's request body: its metadata, and beside it the proxied registries.
 fn document(metadata: &Value) -> Value {
     let mut metadata = metadata.clone();
     let registries = metadata.as_object_mut().and_then(|all| all.remove(REGISTRIES));
@@ -343,7 +343,7 @@ fn document(metadata: &Value) -> Value {
     document
 }
 
-/// Makes a project.
+/// Creates a project.
 pub(super) fn create(node: &Connection, name: &str, metadata: &Value, limit: Option<i64>) -> Result<(), Failure> {
     let mut document = document(metadata);
     document["project_name"] = json!(name);
@@ -353,7 +353,7 @@ pub(super) fn create(node: &Connection, name: &str, metadata: &Value, limit: Opt
     node.send(&format!("{API}/projects"), &document)
 }
 
-/// Sets what is named; the rest stays.
+/// Updates the given settings and leaves the rest.
 pub(super) fn edit(node: &Connection, name: &str, metadata: &Value) -> Result<(), Failure> {
     node.put(&path(name), &document(metadata))
 }

@@ -69,13 +69,13 @@ pub(super) fn find(node: &Connection, name: &str) -> Result<Value, Failure> {
     quotas.into_iter().next().ok_or_else(none)
 }
 
-/// Changes what a project may hold; -1 is without end.
+/// Sets a project's storage quota; -1 is unlimited.
 pub(super) fn set(node: &Connection, name: &str, limit: i64) -> Result<(), Failure> {
     let id = number(&find(node, name)?, "/id")?;
     node.put(&format!("{API}/quotas/{id}"), &json!({ "hard": { "storage": limit } }))
 }
 
-/// A size in bytes, such as `10GiB` or `10G`; `none` is -1, without end.
+/// Parses a size such as `10GiB` or `10G` into bytes; `none` is -1, unlimited.
 ///
 /// # Errors
 /// [`Code::Usage`].

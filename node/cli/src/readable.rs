@@ -1,6 +1,6 @@
-//! Fields of the node's objects as people read them: dates for times, units for sizes, and words for yes, never and no limit.
+//! Human-readable formatting of API fields: dates for times, units for sizes, and words for yes, never and no limit.
 //!
-//! What a field is follows from its name. Programs get the object itself.
+//! A field's name determines its format. JSON output gets the object unchanged.
 
 use protocol::Timestamp;
 use serde_json::Value;
@@ -11,7 +11,7 @@ use super::quota;
 use super::transport::raw;
 use super::words::{count, moment};
 
-/// Fields that hold a number of bytes; less than nothing is no limit.
+/// Fields that hold a number of bytes; a negative value means no limit.
 const SIZES: [&str; 6] = [
     "size",
     "storage",
@@ -30,7 +30,7 @@ pub(super) fn readable(object: &Value, pointer: &str) -> String {
         Value::Number(number) => {
             number.as_i64().and_then(|number| of_number(name, number)).unwrap_or_else(|| number.to_string())
         }
-        // What is set about a project is text, whatever it means.
+        // Project metadata values are always strings.
         Value::String(text) if pointer.contains("metadata/") && (text == "true" || text == "false") => {
             yes_or_no(text == "true").into()
         }
@@ -71,7 +71,7 @@ fn of_number(name: &str, number: i64) -> Option<String> {
     }
 }
 
-/// A time without its fractions. The first year of all stands for never.
+/// Formats a time without fractional seconds. Year 1 means never.
 fn time_of(text: &str) -> String {
     let Ok(at) = OffsetDateTime::parse(text, &Rfc3339) else { return text.to_owned() };
     if at.year() <= 1 {
@@ -80,7 +80,7 @@ fn time_of(text: &str) -> String {
     u64::try_from(at.unix_timestamp()).map_or_else(|_| text.to_owned(), |seconds| moment(Timestamp(seconds * 1000)))
 }
 
-/// One object, a line for each field that says something. What is a list of things has a line for each.
+/// Formats an object with a line for each non-empty field, and for each item of a list.
 pub(super) fn lines(object: &Value) -> Vec<Vec<String>> {
     let mut out = Vec::new();
     add(object, "", "", &mut out);
@@ -111,7 +111,7 @@ fn add(whole: &Value, pointer: &str, label: &str, out: &mut Vec<Vec<String>>) {
     }
 }
 
-/// A thing among others: by its name when it has one, else all that is said of it.
+/// Formats a list item by its name if it has one, or else with all its fields.
 fn in_a_line(item: &Value) -> String {
     let (resource, action) = (raw(item, "/resource"), raw(item, "/action"));
     if !resource.is_empty() && !action.is_empty() {

@@ -1,4 +1,4 @@
-//! `portolan tag history`, `conflicts` and `undelete`: what the records tell, and the words that settle it.
+//! `portolan tag history`, `conflicts` and `undelete`: reading a tag's records, and resolving them.
 
 use clap::{Args, Subcommand};
 use protocol::{Digest, RepositoryName, Tag};
@@ -14,7 +14,7 @@ use super::failure::{Code, Failure};
 use super::transport::segment;
 use super::words::{moment, table};
 
-/// A tag of a repository, as people write it.
+/// A repository and tag, as users write them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Named {
     repository: RepositoryName,
@@ -232,7 +232,7 @@ fn contested(all: &[OpenConflict]) -> String {
         };
         let mut cells = cells(said);
         if said.digest.is_none() {
-            // What there is to choose by.
+            // Show the record ID, by which the user chooses.
             cells[1] = format!("record {}", said.record);
         }
         [vec![what], cells].concat()

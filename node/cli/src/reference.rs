@@ -43,7 +43,7 @@ pub fn markdown() -> String {
     out
 }
 
-/// One command, then those under it. Flags all commands take stand at the root alone.
+/// Writes a command, then its subcommands. Global flags appear only at the root.
 fn write_command(out: &mut String, command: &mut clap::Command, name: &str, root: bool) {
     let mut shown = command.clone();
     if !root {

@@ -26,7 +26,7 @@ const REPOSITORY: &str = "repository";
 const ONLY_DELETED: &str = "only-deleted";
 const ID: &str = "id";
 
-/// How long the node may take to ask all sites and judge all images.
+/// The timeout for the node to query all sites and evaluate all images.
 const ANSWER: Duration = Duration::from_secs(280);
 
 /// Images in one answer.
@@ -138,7 +138,7 @@ fn latest(node: &Connection, runs: &str) -> Result<Vec<RetentionExecution>, Fail
 }
 
 fn start(session: &mut Session<'_>, node: &Connection, project: &str, runs: &str) -> Result<Exit, Failure> {
-    // The run would wait without a word, and delete whenever the pause ends. Only administrators can see a pause.
+    // The run would wait silently, and delete whenever the pause ends. Only administrators can see a pause.
     if node.get::<JobSchedule>(&format!("{SCHEDULES}/retention")).is_ok_and(|schedule| schedule.paused) {
         let cause = "retention jobs are paused at this site";
         return Err(Failure::new(Code::Conflict, cause).next("portolan job resume retention"));

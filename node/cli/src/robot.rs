@@ -229,7 +229,7 @@ fn switch(session: &mut Session<'_>, node: &Connection, name: &str, disable: boo
     session.done(&line(&robot.name), &json!({ "name": robot.name, "disabled": disable }))
 }
 
-/// Permissions with `pull`, `push` and roles spelled out. Clients look whether something is there before they push it.
+/// Expands `pull`, `push` and roles into permissions. Clients check whether content exists before they push it.
 fn spelled(permissions: &[String]) -> Vec<String> {
     let mut out = Vec::new();
     for one in permissions.iter().map(|one| one.trim()).filter(|one| !one.is_empty()) {
@@ -258,12 +258,12 @@ fn pushes_without_pull(rights: &[String]) -> bool {
     has("repository:push") && !has("repository:pull")
 }
 
-/// Days as the interface counts them: -1 is for ever.
+/// Converts days to the API's duration, in which -1 means forever.
 pub(super) fn duration(days: u32) -> i64 {
     if days == 0 { -1 } else { i64::from(days) }
 }
 
-/// What a robot may do in one place.
+/// Builds a robot's permission for one project or the system.
 ///
 /// # Errors
 /// [`Code::Usage`].
@@ -344,12 +344,12 @@ pub(super) fn find(node: &Connection, name: &str) -> Result<Received<RobotAccoun
     })
 }
 
-/// Makes a robot; answers with its secret.
+/// Creates a robot. The response has its secret.
 pub(super) fn create(node: &Connection, document: &Value) -> Result<Value, Failure> {
     node.send_for(&format!("{API}/robots"), document, SHORT)
 }
 
-/// Changes a robot. The interface wants it whole.
+/// Updates a robot. The API requires the whole object.
 pub(super) fn change(node: &Connection, robot: &Value, changes: &Value) -> Result<(), Failure> {
     let mut document = robot.clone();
     if let Some(changes) = changes.as_object() {

@@ -9,7 +9,7 @@ use super::transport::raw;
 use services::policy::{Resource, Verb};
 use services::registry::governed::{GovernedResource, RoleKind};
 
-/// The number of a role by its name.
+/// Looks up a role's ID by name.
 ///
 /// # Errors
 /// [`Code::NotFound`].
@@ -17,10 +17,10 @@ pub(super) fn id(node: &Connection, name: &str) -> Result<i64, Failure> {
     Collection::open(node, RoleKind::SPEC, None)?.id(name)
 }
 
-/// One permission `RESOURCE:ACTION` in its parts.
+/// Parses a permission `RESOURCE:ACTION`.
 ///
 /// # Errors
-/// [`Code::Usage`]: a word is not known, with the nearest one that is.
+/// [`Code::Usage`] for an unknown word, with the nearest known one.
 pub(super) fn pair(text: &str) -> Result<(Resource, Verb), Failure> {
     let wrong = |what: &str, word: &str, known: Vec<&str>| {
         let failure = Failure::new(Code::Usage, format!("{word:?} in {text:?} is not a known {what}"));
@@ -42,13 +42,13 @@ pub(super) fn pair(text: &str) -> Result<(Resource, Verb), Failure> {
     }
 }
 
-/// What was most likely meant, if it is near enough to say so.
+/// Returns the nearest known word, if it is close enough to suggest.
 pub(super) fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let known = known.into_iter().map(|known| (strsim::damerau_levenshtein(known, word), known)).min();
     known.filter(|(distance, _)| *distance <= (word.chars().count() / 3).max(2)).map(|(_, known)| known)
 }
 
-/// Permissions as the interface takes them.
+/// Converts permissions to the API's form.
 ///
 /// # Errors
 /// [`Code::Usage`].
@@ -57,7 +57,7 @@ pub(super) fn pairs(texts: &[String]) -> Result<Value, Failure> {
     texts.iter().map(one).collect()
 }
 
-/// Permissions as people write them, in order.
+/// Formats permissions as sorted `RESOURCE:ACTION` words.
 pub(super) fn words_of(pairs: &Value) -> Vec<String> {
     let pairs = pairs.as_array().map(Vec::as_slice).unwrap_or_default();
     let mut words: Vec<_> =

@@ -23,7 +23,7 @@ use super::transport::{API, artifact, segment};
 use super::typed::when;
 use super::words::{ago, count, table};
 
-/// Between two questions.
+/// The polling interval.
 const AGAIN: Duration = Duration::from_millis(250);
 
 /// Scan images for vulnerabilities, or show their scans.
@@ -151,7 +151,7 @@ fn scans_text(scans: &[ImageScan]) -> String {
     table(&["IMAGE", "PLATFORM", "SCAN", "FINDINGS", "SITE", "DATABASE"], &rows) + &notes.collect::<String>()
 }
 
-/// What `doctor` and `status` say about scanning; nothing where nobody asks for it.
+/// Returns the scanning checks for `doctor` and `status`; empty if nothing requires scans.
 pub(super) fn checks(status: &NodeStatus, now: Timestamp) -> Vec<Check> {
     let (name, it, mut checks) = ("scans", &status.scanning, Vec::new());
     let obstacle = it.obstacle.clone().unwrap_or_default();

@@ -1,6 +1,6 @@
-//! Passwords as people give them: from a file, from stdin, from the environment or from a question without echo.
+//! Password input from a file, stdin, the environment or a prompt without echo.
 //!
-//! Never from a flag, which others on the machine can see. A secret is taken whole or refused, never cut.
+//! Never from a flag, which other users of the machine can see. A secret is read whole or rejected, never truncated.
 
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::path::Path;
@@ -19,10 +19,10 @@ const MAX_SECRET: u64 = 64 * 1024;
 /// The length at which a terminal cuts a line.
 const TERMINAL_LINE: u64 = 4095;
 
-/// The password to log in with.
+/// Reads the password to log in with.
 ///
 /// # Errors
-/// [`Failure`]: there is none.
+/// [`Failure`] if there is none.
 pub(super) fn for_login(global: &Global, stdin: bool, question: &str) -> Result<Secret, Failure> {
     if stdin {
         return from_stdin();
@@ -33,10 +33,10 @@ pub(super) fn for_login(global: &Global, stdin: bool, question: &str) -> Result<
     ask(question)
 }
 
-/// A new password for somebody: from stdin when told so, else by asking twice.
+/// Reads a new password from stdin if requested, or else by prompting twice.
 ///
 /// # Errors
-/// [`Failure`]: there is none, or the two differ.
+/// [`Failure`] if there is none, or the two differ.
 pub(super) fn new(stdin: bool, whose: &str) -> Result<Secret, Failure> {
     if stdin {
         return settable(from_stdin()?);
@@ -74,11 +74,11 @@ pub(super) fn from_stdin() -> Result<Secret, Failure> {
     one_line(all_of_stdin()?)
 }
 
-/// A secret for another system, which may have many lines, as Google's key files do: from a file, from stdin when that is
-/// called `-`, else by asking.
+/// Reads a secret for another system from a file, from stdin for `-`, or else by prompting. It may have many lines, as
+/// Google's key files do.
 ///
 /// # Errors
-/// [`Failure`]: there is none.
+/// [`Failure`] if there is none.
 pub(super) fn given(file: Option<&Path>, whose: &str) -> Result<Secret, Failure> {
     match file {
         Some(path) if path.as_os_str() == "-" => all_of_stdin(),
@@ -122,10 +122,10 @@ fn typed() -> Result<Secret, Failure> {
     whole(Path::new("terminal"), read.and_then(|_| text::decode(&line)))
 }
 
-/// Asks whoever sits there, without showing what is typed.
+/// Prompts for a secret without echo.
 ///
 /// # Errors
-/// [`Failure`]: there is nobody, or nothing was typed.
+/// [`Failure`] if there is no terminal, or nothing was typed.
 pub(super) fn ask(question: &str) -> Result<Secret, Failure> {
     let stdin = io::stdin();
     if !stdin.is_terminal() {
@@ -137,7 +137,7 @@ pub(super) fn ask(question: &str) -> Result<Secret, Failure> {
     let mut silent = before.clone();
     silent.local_modes.remove(LocalModes::ECHO);
     silent.local_modes.insert(LocalModes::ECHONL);
-    // Before the question: an answer that comes at once would be shown, and dropped by the flush.
+    // Disable echo before the prompt; otherwise an immediate answer would be shown, and dropped by the flush.
     tcsetattr(&stdin, OptionalActions::Flush, &silent).map_err(|error| broken(error.into()))?;
     let mut err = io::stderr();
     let _ = err.write_all(question.as_bytes()).and_then(|()| err.flush());

@@ -31,7 +31,7 @@ impl Serve {
     }
 }
 
-/// Another port is offered only when a program that is no node has this one: a second node would be an empty one.
+/// Suggests another port only if a different program holds this one, because a second node would be empty.
 fn advice(listen: &str) -> String {
     match port::look(listen) {
         Port::Taken(Some((name, _))) if name != "portolan" => {

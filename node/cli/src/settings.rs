@@ -1,4 +1,4 @@
-//! `portolan settings`: what is set about the whole installation. The node's own file is `portolan config`.
+//! `portolan settings`: installation-wide settings. For the node's own file, see `portolan config`.
 
 use clap::Subcommand;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use super::transport::{API, word};
 use super::typed::yes_no;
 use super::words::{count, table};
 
-/// Where they are.
+/// The API path of the settings.
 pub(super) const PATH: &str = "/configurations";
 
 /// The setting that is a size.
@@ -76,7 +76,7 @@ pub(super) fn key_value(text: &str) -> Result<(&str, &str), Failure> {
     pair.ok_or_else(|| Failure::new(Code::Usage, format!("{text:?} is not a KEY=VALUE pair")).next("KEY=VALUE"))
 }
 
-/// Switches and numbers are what they look like; all else is text.
+/// Parses settings. Values that look like booleans or numbers get that type; all others are text.
 fn parse(pairs: &[String]) -> Result<Value, Failure> {
     let mut document = json!({});
     for text in pairs {

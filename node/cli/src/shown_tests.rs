@@ -1,5 +1,5 @@
-//! What commands show when the node's answers hold text that would steer a terminal or forge lines. The commands come from
-//! the definition of the command line, so that a new one is tried by itself.
+//! Tests that responses cannot inject terminal escapes or forged lines into any command's output. The commands come
+//! from the command-line definition, so new ones are covered automatically.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -14,7 +14,7 @@ use super::{Cli, SOCKET};
 use ground::world::scratch::Scratch;
 use services::directory::is_hidden;
 
-/// What a stranger would like to have on somebody's terminal.
+/// A malicious text with terminal escapes and forged lines.
 const EVIL: &str = "x\ntry: FORGED\nFORGED \u{1b}]0;title\u{7}\u{1b}[31m\u{9b}2J\u{202e}\u{2028}y";
 
 /// Commands that act on this machine or on other registries, or ask for a password.
@@ -37,7 +37,7 @@ const NOT_TRIED: [&str; 16] = [
     "user passwd",
 ];
 
-/// Every command without subcommands, with something in the place of all it wants.
+/// Collects a command line for every leaf command, with placeholders for its required arguments.
 fn lines(of: &clap::Command, before: &str, into: &mut Vec<String>) {
     if NOT_TRIED.contains(&before.trim()) {
         return;
@@ -104,7 +104,7 @@ fn evil() -> Value {
     object
 }
 
-/// Answers whoever asks with what is in `said`, until the process ends.
+/// Answers every request with `said`, until the process ends.
 #[expect(clippy::disallowed_methods, reason = "commands block, and so does who answers them")]
 fn serve(listener: UnixListener, said: Arc<Mutex<(u16, String)>>) {
     std::thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(answer(stream, &said))));

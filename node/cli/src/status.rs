@@ -18,7 +18,7 @@ use super::mesh::overview;
 use super::terminal::{Terminal, Tone};
 use super::words::{ago, bytes, columns, count, period};
 
-/// Asks the node.
+/// Fetches the node's status.
 pub(super) fn ask(connection: &Connection) -> Result<Received<NodeStatus>, Failure> {
     connection.get("/api/v2.0/mesh/node/status")
 }
@@ -43,7 +43,7 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
     Ok(if wrong.is_empty() { Exit::Ok } else { Exit::Degraded })
 }
 
-/// Everything that is not as it should be; nothing when all is well.
+/// Returns all faults; empty if the node is healthy.
 #[must_use]
 pub(super) fn degraded(status: &NodeStatus) -> Vec<String> {
     status.faults().iter().map(ToString::to_string).collect()
@@ -94,7 +94,7 @@ fn screen(
         rows.push(row(check.name, check.cause));
         rows.extend(check.fix.iter().map(|fix| row("", format!("fix: {fix}"))));
     }
-    // Colours come last: a cell shows them as text.
+    // Add colours last, because a cell would escape them.
     columns(&rows).replacen(health, &terminal.word(tone, health), 1)
 }
 

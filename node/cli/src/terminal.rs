@@ -1,7 +1,7 @@
-//! Everything that is written for whoever called: data on stdout, progress, warnings and failures on stderr.
+//! All command output: data on stdout; progress, warnings and failures on stderr.
 //!
-//! No other module writes to either. Tests give it buffers. Text from outside is shown so that it steers no terminal, whatever
-//! command shows it ([`plain`]). In data for programs it is escaped so that it means the same.
+//! No other module writes to either. Tests use buffers. Untrusted text is escaped for every command, so that it cannot
+//! control the terminal ([`plain`]). In machine-readable output, the escaping preserves its meaning.
 
 use std::fmt::Write as _;
 use std::io::{self, BufRead, IsTerminal, Write};
@@ -22,18 +22,18 @@ pub enum Format {
     Json,
 }
 
-/// A word about a state, coloured where colours are wanted. The word alone says everything.
+/// The colour of a state word, if colours are enabled. The word alone carries the full meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tone {
-    /// As it should be.
+    /// Healthy.
     Good,
-    /// To be looked at.
+    /// Needs attention.
     Doubtful,
-    /// Wrong.
+    /// Failed.
     Bad,
 }
 
-/// Says something to whoever started the node: stdout, outside of any command's answer.
+/// Prints a message for the node's operator to stdout, outside any command's result.
 pub fn say(text: &str) {
     if STDOUT_IS_TAKEN.load(std::sync::atomic::Ordering::Relaxed) {
         let _ = io::stderr().write_all(text.as_bytes());
@@ -46,12 +46,12 @@ pub fn say(text: &str) {
 /// Whether a node runs inside a command that prints a result of its own.
 static STDOUT_IS_TAKEN: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
 
-/// Sends what a node in this process says to stderr, so that stdout has only the command's result.
+/// Redirects the messages of an in-process node to stderr, so that stdout has only the command's result.
 pub(crate) fn reserve_stdout() {
     STDOUT_IS_TAKEN.store(true, std::sync::atomic::Ordering::Relaxed);
 }
 
-/// Whoever called.
+/// The output streams of a command.
 pub struct Terminal {
     format: Format,
     quiet: bool,
@@ -90,7 +90,7 @@ impl Terminal {
         Self { format, quiet, colour: false, is_screen: false, out, err }
     }
 
-    /// Writes an answer: `text` for people, `data` for programs.
+    /// Writes a result: `text` for users, or `data` as JSON.
     ///
     /// # Errors
     /// [`Code::Output`].
@@ -108,7 +108,7 @@ impl Terminal {
         }
     }
 
-    /// Writes an answer that is a file.
+    /// Writes a result that is the content of a file.
     ///
     /// # Errors
     /// [`Code::Output`].
@@ -119,7 +119,7 @@ impl Terminal {
         }
     }
 
-    /// A page with nothing in it that steers the terminal, but for the colours of [`Terminal::word`].
+    /// Escapes all control characters except the colours of [`Terminal::word`].
     fn shown(&self, text: &str) -> String {
         let mut out = String::with_capacity(text.len());
         let mut rest = text;
@@ -140,7 +140,7 @@ impl Terminal {
         self.stream(text).map(drop)
     }
 
-    /// The same, for output without an end. Returns whether anybody still reads.
+    /// Like `text`, for endless output. Returns whether the reader is still there.
     ///
     /// # Errors
     /// [`Code::Output`].
@@ -158,30 +158,30 @@ impl Terminal {
 
     fn write(&mut self, text: &str) -> Result<bool, Failure> {
         match self.out.write_all(text.as_bytes()).and_then(|()| self.out.flush()) {
-            // Who closed the pipe has read enough.
+            // A reader that closed the pipe has read enough.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
             other => other.map(|()| true).map_err(|error| Failure::new(Code::Output, error.to_string())),
         }
     }
 
-    /// Says what is going on. Nothing when quiet.
+    /// Prints progress, unless quiet.
     pub fn progress(&mut self, line: &str) {
         if !self.quiet {
             self.aside(&plain::lines(line));
         }
     }
 
-    /// Says what the person has to do now. Even when quiet.
+    /// Prints an instruction for the user, even when quiet.
     pub fn instruct(&mut self, line: &str) {
         self.aside(&plain::lines(line));
     }
 
-    /// Says what should be looked at. Even when quiet.
+    /// Prints a warning, even when quiet.
     pub fn warn(&mut self, line: &str) {
         self.aside(&format!("warning: {}", plain::lines(line)));
     }
 
-    /// Says why the command failed.
+    /// Prints the command's failure.
     pub fn failure(&mut self, failure: &Failure) {
         let text = match self.format {
             Format::Table => failure_text(failure),
@@ -190,7 +190,7 @@ impl Terminal {
         self.aside(&text);
     }
 
-    /// A word about a state.
+    /// Colours a state word.
     #[must_use]
     pub fn word(&self, tone: Tone, word: &str) -> String {
         let code = match tone {
@@ -201,7 +201,7 @@ impl Terminal {
         if self.colour { format!("\u{1b}[{code}m{word}\u{1b}[0m") } else { word.into() }
     }
 
-    /// Asks a question that wants a yes. Without somebody to ask, the answer is no.
+    /// Asks for confirmation. Without a terminal, the answer is no.
     ///
     /// # Errors
     /// [`Code::Unconfirmed`].
@@ -219,7 +219,7 @@ impl Terminal {
         if read.is_ok() && answer.trim() == "yes" { Ok(()) } else { Err(refused.next("type the whole word yes")) }
     }
 
-    /// A line beside the data. There is nobody to tell when stderr is gone.
+    /// Writes a line to stderr. Errors are ignored, as they cannot be reported.
     fn aside(&mut self, line: &str) {
         let _ = writeln!(self.err, "{line}");
     }
@@ -249,7 +249,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// What was written to one stream.
+    /// The captured output of one stream.
     #[derive(Clone, Default)]
     pub(crate) struct Written(Rc<RefCell<Vec<u8>>>);
 

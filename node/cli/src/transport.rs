@@ -1,6 +1,6 @@
-//! What the commands of all nouns share: paths of the administration interface, and its objects as rows.
+//! Helpers shared by all commands: paths of the administration API, and its objects as rows.
 //!
-//! Objects are shown as the node sends them: with `--output json` nothing is left out.
+//! Objects are shown as the node sends them: `--output json` omits nothing.
 
 use serde_json::Value;
 
@@ -11,10 +11,10 @@ use super::plain::line;
 use super::readable::{lines, readable};
 use super::words::{columns, table};
 
-/// Where the administration interface begins.
+/// The base path of the administration API.
 pub(super) const API: &str = "/api/v2.0";
 
-/// One segment of a path, or one value of a query.
+/// Percent-encodes a path segment or query value.
 pub(super) fn segment(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
@@ -47,10 +47,10 @@ pub(super) fn repository(name: &str) -> Result<String, Failure> {
     }
 }
 
-/// Repository and tag or digest of an image.
+/// Splits an image name into repository and tag or digest.
 ///
 /// # Errors
-/// [`Code::Usage`]: it has neither.
+/// [`Code::Usage`] if it has no tag or digest.
 pub(super) fn image(name: &str) -> Result<(&str, &str), Failure> {
     let at = name.split_once('@').or_else(|| name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')));
     match at {
@@ -60,10 +60,10 @@ pub(super) fn image(name: &str) -> Result<(&str, &str), Failure> {
     }
 }
 
-/// The path of an artifact.
+/// Returns the path of an artifact.
 ///
 /// # Errors
-/// [`Code::Usage`]: the name is none.
+/// [`Code::Usage`] if the name is invalid.
 pub(super) fn artifact(name: &str) -> Result<String, Failure> {
     let (of, reference) = image(name)?;
     Ok(format!("{}/artifacts/{}", repository(of)?, segment(reference)))
@@ -77,7 +77,7 @@ pub(super) fn artifact_sites(name: &str) -> Result<String, Failure> {
     Ok(artifact(name)?.replacen("/projects/", "/mesh/projects/", 1) + "/sites")
 }
 
-/// A field of an object as people read it, in one line; empty when there is none.
+/// Returns a field of an object escaped as one line; empty if it is absent.
 pub(super) fn word(object: &Value, pointer: &str) -> String {
     line(&raw(object, pointer)).into_owned()
 }
@@ -92,10 +92,10 @@ pub(super) fn raw(object: &Value, pointer: &str) -> String {
     }
 }
 
-/// The number of an object.
+/// Returns an integer field of an object.
 ///
 /// # Errors
-/// [`Code::Unexpected`]: it has none.
+/// [`Code::Unexpected`] if it is missing.
 pub(super) fn number(object: &Value, pointer: &str) -> Result<i64, Failure> {
     object.pointer(pointer).and_then(Value::as_i64).ok_or_else(|| {
         Failure::new(Code::Unexpected, format!("the node's answer has no {}", pointer.trim_start_matches('/')))
@@ -126,37 +126,37 @@ pub(super) fn rows(of: &[Column], objects: &[Value]) -> String {
     table(&headings, &objects.iter().map(cells).collect::<Vec<_>>())
 }
 
-/// One object, a line for each field that says something.
+/// Formats an object with a line for each non-empty field.
 pub(super) fn fields(object: &Value) -> String {
     columns(&lines(object))
 }
 
 impl Session<'_> {
-    /// Answers with a list.
+    /// Prints a list.
     pub(super) fn show_list(&mut self, of: &[Column], objects: &[Value]) -> Result<Exit, Failure> {
         self.terminal.answer(&rows(of, objects), &objects)?;
         Ok(Exit::Ok)
     }
 
-    /// Answers with one object.
+    /// Prints one object.
     pub(super) fn show(&mut self, object: &Value) -> Result<Exit, Failure> {
         self.terminal.answer(&fields(object), object)?;
         Ok(Exit::Ok)
     }
 
-    /// Answers in one line that something was done.
+    /// Prints a one-line confirmation.
     pub(super) fn done(&mut self, text: &str, data: &Value) -> Result<Exit, Failure> {
         self.done_in_lines(&[text.to_owned()], data)
     }
 
-    /// The same, in several lines.
+    /// Prints a confirmation of several lines.
     pub(super) fn done_in_lines(&mut self, lines: &[String], data: &Value) -> Result<Exit, Failure> {
         let lines: Vec<_> = lines.iter().map(|text| line(text)).collect();
         self.terminal.answer(&format!("{}\n", lines.join("\n")), data)?;
         Ok(Exit::Ok)
     }
 
-    /// Asks before something is gone.
+    /// Asks for confirmation before a destructive action.
     pub(super) fn sure(&mut self, question: &str) -> Result<(), Failure> {
         self.terminal.confirm(question, self.global.yes)
     }

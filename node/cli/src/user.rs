@@ -196,7 +196,7 @@ impl User {
                 let data =
                     if *generate { json!({ "name": name, "password": password }) } else { json!({ "name": name }) };
                 let shown = if *generate { password.reveal() } else { name.as_str() };
-                // A password that was made is shown whatever else went wrong: nobody can read it again.
+                // Show a generated password even after a failure, because it cannot be read again.
                 let done = session.done(shown, &data)?;
                 rest.map(|()| done).map_err(|mut failure| {
                     failure.details.push(format!(
@@ -258,7 +258,7 @@ impl User {
 }
 
 impl About {
-    /// The whole profile: the node takes it as one.
+    /// Merges the changes into the current profile, because the node replaces it as a whole.
     fn over(&self, now: &UserResp) -> UserProfile {
         let or = |new: &Option<String>, old: &str| Some(new.as_deref().unwrap_or(old).to_owned());
         UserProfile {
@@ -293,7 +293,7 @@ pub(super) fn path(id: i64) -> String {
     format!("{API}/users/{id}")
 }
 
-/// The number of the account that a typed name means, whatever its letter case.
+/// Looks up an account's ID by name, ignoring case.
 pub(super) fn called(node: &Connection, name: &str) -> Result<i64, Failure> {
     Ok(meant(&search(node, name)?, |user| &user.username, name, "user")?.user_id)
 }
@@ -302,7 +302,7 @@ fn search(node: &Connection, name: &str) -> Result<Vec<Received<UserResp>>, Fail
     node.read_all(&format!("{API}/users?username={}", segment(name)))
 }
 
-/// The number of an account, by its exact name.
+/// Looks up an account's ID by its exact name.
 ///
 /// # Errors
 /// [`super::failure::Code::NotFound`].
@@ -311,13 +311,13 @@ pub(super) fn find(node: &Connection, name: &str) -> Result<i64, Failure> {
     found.map(|user| user.user_id).ok_or_else(|| absent("user", name))
 }
 
-/// Makes an account an administrator, or no longer one.
+/// Grants or revokes an account's administrator flag.
 pub(super) fn set_admin(node: &Connection, id: i64, admin: bool) -> Result<(), Failure> {
     let request = UserSysAdminFlag { sysadmin_flag: Some(admin), ..UserSysAdminFlag::default() };
     node.put(&format!("{}/sysadmin", path(id)), &request_body(&request))
 }
 
-/// Keeps an account from logging in, or no longer.
+/// Disables or enables an account.
 pub(super) fn set_disabled(node: &Connection, id: i64, disabled: bool) -> Result<(), Failure> {
     node.put(&format!("{API}/mesh/users/{id}/disabled"), &request_body(&UserDisabledFlag { disabled }))
 }
@@ -327,12 +327,12 @@ pub(super) fn set_ignore_pulls(node: &Connection, id: i64, ignore_pulls: bool) -
     node.put(&path(id), &request_body(&UserProfile { ignore_pulls: Some(ignore_pulls), ..UserProfile::default() }))
 }
 
-/// Says at which sites a person logs in.
+/// Sets the sites at which a user may log in.
 pub(super) fn set_login_at(node: &Connection, id: i64, sites: &Value) -> Result<(), Failure> {
     node.put(&format!("{API}/mesh/users/{id}/login_at"), &json!({ "login_at": sites }))
 }
 
-/// What is said of robots that outlive who made them.
+/// Returns the notice about robots that outlive their creator.
 pub(super) fn going_on(robots: &[String]) -> String {
     if robots.is_empty() {
         return String::new();

@@ -1,4 +1,4 @@
-//! `portolan wait`: until enough sites hold an image whole.
+//! `portolan wait`: waits until enough sites hold a complete image.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::transport::artifact_sites;
 use super::words::count;
 use ground::config::Period;
 
-/// Between two questions.
+/// The polling interval.
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// Wait until enough sites hold a complete image. Exits with 7 on timeout.
@@ -33,7 +33,7 @@ pub(super) struct Wait {
     timeout: Period,
 }
 
-/// How long an image, or a site that has just joined, may be on its way to the node that is asked: that takes seconds.
+/// The time allowed for an image or a newly joined site to become known to the queried node, which takes seconds.
 const ARRIVES: Duration = Duration::from_secs(10);
 
 impl Wait {

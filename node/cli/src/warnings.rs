@@ -1,4 +1,4 @@
-//! The `Warning` headers that a node sends with its answers, which say what a success did not do.
+//! The `Warning` headers of a node's responses, which report what a successful request left undone.
 
 use std::sync::{Arc, PoisonError};
 
@@ -14,7 +14,7 @@ const SHOWN: usize = 20;
 pub(super) struct NodeWarnings(Arc<Mutex<Vec<String>>>);
 
 impl NodeWarnings {
-    /// Adds those of an answer.
+    /// Adds the warnings of a response.
     pub(super) fn add(&self, headers: &HeaderMap) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let values = headers.get_all(WARNING).iter();

@@ -16,7 +16,7 @@ use crate::transport::{Column, number, raw};
 const TEST: &str = "test";
 const LOG: &str = "log";
 
-/// How long the node may take to connect to the receiver and to get its answer.
+/// The timeout for the node to connect to the receiver and get its response.
 const ANSWER: Duration = Duration::from_secs(60);
 
 const COLUMNS: &[Column] = &[

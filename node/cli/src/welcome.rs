@@ -1,16 +1,16 @@
-//! What `serve` says when it starts: where it is, and what to type next.
+//! The startup message of `serve`: the node's address and the next commands to try.
 //!
-//! Text only; who serves prints it.
+//! This module only builds the text; the caller prints it.
 
 use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
 
 use ground::config::{Config, HostPattern};
 
-/// How the administrator's password came to be.
+/// The origin of the administrator's password.
 #[derive(Clone, PartialEq, Eq)]
 pub enum AdminPassword {
-    /// Made at random at this start; shown once.
+    /// Generated at this start; shown once.
     Made(String),
     /// Taken from the environment; not shown.
     Given,
@@ -25,21 +25,21 @@ impl std::fmt::Debug for AdminPassword {
     }
 }
 
-/// Where clients find the node.
+/// The address at which clients reach the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WelcomeAddress {
     /// Its URL.
     pub url: String,
-    /// What stands before the `/` of an image's name.
+    /// The registry part of an image name, before the first `/`.
     pub registry: String,
-    /// Whether clients will refuse it because it speaks no TLS.
+    /// Whether clients will refuse it because it has no TLS.
     pub insecure: bool,
     /// Set if the configuration gives no name, so that this is the machine's name or address.
     pub is_guess: bool,
 }
 
 impl WelcomeAddress {
-    /// What clients call a node that is bound to `bound`, on a machine named `host_name`.
+    /// Returns the client-facing address of a node that is bound to `bound`, on a machine named `host_name`.
     #[must_use]
     pub fn of(config: &Config, bound: SocketAddr, host_name: &str) -> Self {
         let tls = config.http.is_secure();
@@ -49,14 +49,14 @@ impl WelcomeAddress {
             let insecure = url.starts_with("http://") && !bound.ip().is_loopback();
             return Self { url, registry, insecure, is_guess: false };
         }
-        // What the certificate is for comes before what the machine is called.
+        // The certificate's name takes precedence over the machine's.
         let certified = config.http.hosts().unwrap_or_default().into_iter().find_map(|host| match host {
             HostPattern::Name(name) => Some(name),
             HostPattern::Address(..) => None,
         });
         let ordered = || config.http.acme.as_ref()?.dns_names().ok()?.into_iter().next();
         if let Some(name) = certified.or_else(ordered) {
-            // Without a dot or a port Docker takes it for a part of Docker Hub.
+            // Docker treats a name without a dot or a port as part of Docker Hub.
             let registry =
                 if bound.port() == 443 && name.contains('.') { name } else { format!("{name}:{}", bound.port()) };
             return Self { url: format!("https://{registry}"), registry, insecure: false, is_guess: false };
@@ -69,12 +69,12 @@ impl WelcomeAddress {
         };
         let registry = format!("{host}:{}", bound.port());
         let url = format!("{}://{registry}", if tls { "https" } else { "http" });
-        // Clients take HTTP from loopback addresses without being asked.
+        // Clients accept plain HTTP on loopback addresses by default.
         Self { url, registry, insecure: !tls && !bound.ip().is_loopback(), is_guess: true }
     }
 }
 
-/// What is said when a node starts on an empty data directory.
+/// Returns the message for a start on an empty data directory.
 #[must_use]
 pub fn first_start(address: &WelcomeAddress, data: &str, password: &AdminPassword) -> String {
     let registry = &address.registry;
@@ -99,7 +99,7 @@ pub fn first_start(address: &WelcomeAddress, data: &str, password: &AdminPasswor
     text
 }
 
-/// What is said when a first start fails after the administrator's password was made.
+/// Returns the message for a first start that failed after generating the administrator's password.
 #[must_use]
 pub fn made_in_vain(password: &str) -> String {
     format!(
@@ -107,7 +107,7 @@ pub fn made_in_vain(password: &str) -> String {
     )
 }
 
-/// What is said at any later start.
+/// Returns the message for any later start.
 #[must_use]
 pub fn started(address: &WelcomeAddress, data: &str) -> String {
     let mut text = format!("Portolan is at {} and keeps its data in {data}.\n", address.url);

@@ -1,4 +1,4 @@
-//! `portolan why denied`: what decided whether somebody may do something with an image.
+//! `portolan why denied`: explains an access decision about an image.
 
 use std::time::Duration;
 

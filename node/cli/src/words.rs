@@ -1,4 +1,4 @@
-//! Numbers, times and rows as people read them.
+//! Human-readable formatting of numbers, times and tables.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -9,9 +9,9 @@ use time::format_description::well_known::Rfc3339;
 
 use super::plain::{cell, width};
 
-/// Most columns of a cell: an image with its digest fits. What is longer is whole with `--output json`.
+/// The maximum width of a cell, enough for an image with its digest. `--output json` has the full value.
 const WIDEST: usize = 120;
-/// And of the last cell in a row, which pushes nothing aside.
+/// The maximum width of the last cell in a row, which displaces no other.
 const LAST: usize = 2000;
 
 /// Rows under headings, columns as wide as they must be, two spaces between them.
@@ -21,7 +21,7 @@ pub fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     columns(&[std::slice::from_ref(&headings), rows].concat())
 }
 
-/// Rows without headings. Cells show text from outside as [`plain`](super::plain) has it.
+/// Formats rows without headings. Cells are escaped by [`plain`](super::plain).
 #[must_use]
 pub fn columns(rows: &[Vec<String>]) -> String {
     let count = rows.iter().map(Vec::len).max().unwrap_or_default();
@@ -78,7 +78,7 @@ pub fn period(time: Duration) -> String {
     }
 }
 
-/// How long ago something was: `3h ago`.
+/// Formats a past time relative to now: `3h ago`.
 #[must_use]
 pub fn ago(now: Timestamp, then: Timestamp) -> String {
     format!("{} ago", period(now.since(then)))

@@ -52,7 +52,7 @@ pub(super) struct CredentialProvider {
     trust: Option<String>,
 }
 
-/// What this command reads of a `CredentialProviderRequest`.
+/// The fields of a `CredentialProviderRequest` that this command reads.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct KubeletRequest {

@@ -1,5 +1,5 @@
-//! What a thread has spent, in units that are the same on every machine. The test of the hot requests reads them
-//! (`docs/benchmarks.md`, "Costs"). Without the feature `testing` nothing is counted, and the locks are the standard ones.
+//! Per-thread cost counters in machine-independent units, read by the test of the hot requests (`docs/benchmarks.md`,
+//! "Costs"). Without the feature `testing` nothing is counted, and the locks are the standard ones.
 #![expect(clippy::disallowed_types, reason = "the one place that wraps the standard locks")]
 
 use std::sync::{self, LockResult, MutexGuard, RwLockReadGuard, RwLockWriteGuard, TryLockResult};
@@ -20,7 +20,7 @@ thread_local! {
     static SPENT: [std::cell::Cell<u64>; 3] = const { [const { std::cell::Cell::new(0) }; 3] };
 }
 
-/// Adds to what this thread has spent.
+/// Adds to this thread's counter.
 #[inline]
 pub fn spend(unit: CostUnit, amount: usize) {
     #[cfg(any(test, feature = "testing"))]
@@ -28,7 +28,7 @@ pub fn spend(unit: CostUnit, amount: usize) {
     let _ = (unit, amount);
 }
 
-/// What this thread has spent so far.
+/// Returns this thread's counter.
 #[cfg(any(test, feature = "testing"))]
 #[must_use]
 pub fn spent(unit: CostUnit) -> u64 {
@@ -40,7 +40,7 @@ pub fn spent(unit: CostUnit) -> u64 {
 pub struct Mutex<T>(sync::Mutex<T>);
 
 impl<T> Mutex<T> {
-    /// An open lock.
+    /// Creates an unlocked mutex.
     pub const fn new(value: T) -> Self {
         Self(sync::Mutex::new(value))
     }
@@ -80,25 +80,25 @@ impl<T> From<T> for Mutex<T> {
 pub struct RwLock<T>(sync::RwLock<T>);
 
 impl<T> RwLock<T> {
-    /// An open lock.
+    /// Creates an unlocked lock.
     pub const fn new(value: T) -> Self {
         Self(sync::RwLock::new(value))
     }
 
-    /// Waits until nobody writes.
+    /// Waits for a read lock.
     #[inline]
     pub fn read(&self) -> LockResult<RwLockReadGuard<'_, T>> {
         spend(CostUnit::Lock, 1);
         self.0.read()
     }
 
-    /// Reads if nobody writes.
+    /// Takes a read lock if there is no writer.
     pub fn try_read(&self) -> TryLockResult<RwLockReadGuard<'_, T>> {
         spend(CostUnit::Lock, 1);
         self.0.try_read()
     }
 
-    /// Waits until nobody reads or writes.
+    /// Waits for the write lock.
     pub fn write(&self) -> LockResult<RwLockWriteGuard<'_, T>> {
         spend(CostUnit::Lock, 1);
         self.0.write()

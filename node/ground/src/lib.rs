@@ -1,4 +1,4 @@
-//! What every other part of the node stands on: the configuration, the real clock, disk and network, logs, metrics and tasks.
+//! The foundation of the node: configuration, the real clock, disk and network, logs, metrics and tasks.
 
 pub mod config;
 pub mod cost;

@@ -1,4 +1,5 @@
-//! Trivy's databases, unpacked in the scanner's folder. A newer one replaces the older one when the last scan has let go of that.
+//! Trivy's databases, unpacked in the scanner's folder. A newer one replaces the older one once the last scan has
+//! released it.
 
 use std::fs;
 use std::io::{self, Read as _};
@@ -20,10 +21,10 @@ pub(crate) const METADATA: &str = "metadata.json";
 /// The digest of the layer from which a database was unpacked. It is written last, and removed first.
 const SOURCE: &str = "source";
 
-/// A `NextUpdate` that is further ahead than this is not believed.
+/// A `NextUpdate` further ahead than this is ignored.
 const LONGEST_WAIT: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Which of Trivy's two databases.
+/// One of Trivy's two databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DatabaseKind {
     /// The advisories.
@@ -55,7 +56,7 @@ impl DatabaseKind {
 pub struct TrivyDatabase {
     /// The layer that it came from.
     pub source: Digest,
-    /// When it was made.
+    /// Its build time.
     pub made: Timestamp,
     /// Its `NextUpdate`, before which Trivy itself asks for no newer one.
     next_update: Timestamp,
@@ -64,7 +65,7 @@ pub struct TrivyDatabase {
     is_kept: AtomicBool,
 }
 
-/// When a database was made, and when the next one is due.
+/// Reads a database's build time and the time its successor is due.
 fn dates(folder: &Path) -> Result<(Timestamp, Timestamp), TrivyError> {
     #[derive(Deserialize)]
     struct Metadata {
@@ -168,7 +169,7 @@ impl TrivyDatabase {
         Ok(())
     }
 
-    /// Gives it up. Scans that have it can finish.
+    /// Marks it for removal. Scans that use it can finish.
     pub fn retire(&self) {
         let _ = fs::remove_file(self.path.join(SOURCE));
         self.is_kept.store(false, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! The parts of an image that Trivy did not judge. It exits with 0 all the same, and names most of them only in its log.
+//! The parts of an image that Trivy did not scan. It still exits with 0, and names most of them only in its log.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! An image as an OCI layout in a working folder: all that Trivy gets to see.
+//! An image as an OCI layout in a working folder, which is all that Trivy sees.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,6 +1,7 @@
 //! Vulnerability scanners: Trivy as a child process, and the formats of reports.
 //!
-//! Trivy opens real files, so this crate uses the real disk and not `protocol::seam`. Nothing that it keeps is promised to anybody.
+//! Trivy opens real files, so this crate uses the real disk and not `protocol::seam`. Nothing that it stores is
+//! guaranteed to be durable.
 
 mod database;
 mod folder;

@@ -16,7 +16,7 @@ use tokio::process::Command;
 use crate::folder::create_private;
 use crate::{ReportError, WorkFolder};
 
-/// The time between two looks at memory, and the number of them between two looks at the disk.
+/// The interval between memory checks, and the number of them per disk check.
 const LOOK: Duration = Duration::from_millis(100);
 const LOOKS_PER_DISK_LOOK: u32 = 20;
 
@@ -27,45 +27,45 @@ const NICENESS: i32 = 10;
 const LINES: usize = 40;
 const LINE_BYTES: u64 = 2048;
 
-/// Why a scanner gave no result.
+/// The reason a scanner gave no result.
 #[derive(Debug, thiserror::Error)]
 pub enum TrivyError {
-    /// The program is not there, or is no program.
+    /// The program is missing or not executable.
     #[error("Trivy can't be started: {0}")]
     Start(io::Error),
-    /// It said so.
+    /// The scanner reported a failure.
     #[error("Trivy failed: {0}")]
     Failed(String),
-    /// It was ended at the bound on time.
+    /// It was killed at the time limit.
     #[error("the scan was ended after {} (scan.timeout)", Period(*.0))]
     TooSlow(Duration),
-    /// It was ended at the bound on memory.
+    /// It was killed at the memory limit.
     #[error("Trivy was ended because it used more than {} of memory (scan.memory)", ByteSize(*.0))]
     TooMuchMemory(u64),
-    /// The image, or what was unpacked from it, is above the bound on files.
+    /// The image, or the files unpacked from it, exceed the disk limit.
     #[error("the scan needs more than {} of disk space (scan.disk)", ByteSize(*.0))]
     TooMuchDisk(u64),
     /// The disk is too full.
     #[error("this site has too little free disk space")]
     NoRoom,
-    /// Its result is above the bound on documents.
+    /// Its result exceeds the document size limit.
     #[error("the scanner's result is larger than {}", ByteSize(crate::MAX_DOCUMENT))]
     TooLarge,
     /// Trivy would skip layers, and call the image clean.
     #[error("the image's configuration does not list each of its layers in rootfs.diff_ids")]
     LayersUnlisted,
-    /// The artifact is no database.
+    /// The artifact is not a valid database.
     #[error("it is no usable database: {0}")]
     Database(String),
-    /// Its result makes no sense.
+    /// Its result is invalid.
     #[error(transparent)]
     Report(#[from] ReportError),
-    /// The disk.
+    /// A disk operation failed.
     #[error("the scanner's folder can't be used: {0}")]
     Disk(#[from] io::Error),
 }
 
-/// What one process may use.
+/// The resource limits of one process.
 #[derive(Clone, Copy, Debug)]
 pub struct ProcessBounds {
     /// Time.
@@ -76,7 +76,7 @@ pub struct ProcessBounds {
     pub disk: u64,
 }
 
-/// Kills a process and its children, unless it was waited for: its number may be another's then.
+/// Kills a process and its children, unless it was reaped, as its PID may then have been reused.
 struct Group(Option<Pid>);
 
 impl Drop for Group {
@@ -87,7 +87,7 @@ impl Drop for Group {
     }
 }
 
-/// Lowers what the system allows. The process runs unbounded for the moment before: only `unsafe` code could prevent that.
+/// Lowers the process's resource limits. It runs unlimited for a moment before, which only `unsafe` code could prevent.
 fn confine(process: Pid, bounds: ProcessBounds) {
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
     // The bound on processor time also ends a process whose node was killed.
@@ -99,7 +99,7 @@ fn confine(process: Pid, bounds: ProcessBounds) {
         let _ = prlimit(Some(process), resource, Rlimit { current: Some(most), maximum: Some(most) });
     }
     let _ = setpriority_pgrp(Some(process), NICENESS);
-    // When the machine runs out of memory, the scanner goes and the node stays.
+    // When the machine runs out of memory, the scanner is killed rather than the node.
     let _ = fs::write(format!("/proc/{}/oom_score_adj", process.as_raw_nonzero()), "1000");
 }
 

@@ -12,7 +12,7 @@ pub const REPORT_MEDIA_TYPE: &str = "application/vnd.portolan.scan-report.v1+jso
 /// The most bytes of an id, a package's name or a version in a record.
 const MAX_NAME: usize = 200;
 
-/// Why a report can't be read.
+/// The reason a report can't be read.
 #[derive(Debug, thiserror::Error)]
 #[error("the scanner's report can't be read: {0}")]
 pub struct ReportError(pub(crate) String);
@@ -23,13 +23,13 @@ impl From<serde_json::Error> for ReportError {
     }
 }
 
-/// Which scanner made a report.
+/// The scanner that made a report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ScannerName {
     /// Such as `Trivy`.
     pub name: String,
-    /// Who makes it.
+    /// Its vendor.
     pub vendor: String,
     /// Its version.
     pub version: String,
@@ -61,13 +61,13 @@ pub struct ReportedFinding {
     pub version: String,
     /// The version that fixes it. Empty: there is none.
     pub fixed: String,
-    /// How bad it is.
+    /// Its severity.
     pub severity: Severity,
     /// One line about it.
     pub title: String,
     /// The advisory's text.
     pub description: String,
-    /// Where to read more.
+    /// Links to further information.
     pub links: Vec<String>,
     /// Its ratings.
     pub cvss: Cvss,
@@ -75,19 +75,19 @@ pub struct ReportedFinding {
     pub cwe_ids: Vec<String>,
 }
 
-/// What a scanner found in one image. Its JSON is stored, so fields may be added but not renamed.
+/// A scanner's findings in one image. Its JSON is stored, so fields may be added but not renamed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ScanReport {
     /// The scanner.
     pub scanner: ScannerName,
-    /// When its vulnerability database was made. 0: it does not say.
+    /// The build time of its vulnerability database; 0 if unknown.
     pub database: Timestamp,
-    /// When the report was made. 0: it does not say.
+    /// The time of the report; 0 if unknown.
     pub generated: Timestamp,
     /// The findings, in no order.
     pub findings: Vec<ReportedFinding>,
-    /// The parts of the image that were not judged.
+    /// The parts of the image that were not scanned.
     pub gaps: Vec<ScanGap>,
 }
 
@@ -116,7 +116,7 @@ impl ScanReport {
 }
 
 impl From<&Finding> for ReportedFinding {
-    /// What a verdict knows, for when the full report can't be had.
+    /// Converts a verdict's finding, for when the full report is unavailable.
     fn from(finding: &Finding) -> Self {
         let Finding { id, package, version, fixed, severity, score, .. } = finding.clone();
         let cvss = Cvss { score_v3: (score > 0).then(|| f64::from(score) / 10.0), ..Cvss::default() };

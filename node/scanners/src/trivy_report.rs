@@ -59,7 +59,7 @@ struct Item {
     cvss: VendorRatings,
 }
 
-/// Ratings by who made them.
+/// Ratings by vendor.
 pub(crate) type VendorRatings = BTreeMap<String, VendorRating>;
 
 #[derive(Default, Deserialize)]
@@ -71,7 +71,7 @@ pub(crate) struct VendorRating {
     v2_vector: String,
 }
 
-/// The rating of whoever decided the severity, else that of the NVD, else any.
+/// Returns the rating from the source of the severity, else that of the NVD, else any.
 pub(crate) fn preferred_rating(ratings: &VendorRatings, source: &str) -> Cvss {
     let mut candidates = ratings.get(source).into_iter().chain(ratings.get("nvd")).chain(ratings.values());
     let chosen = candidates.find(|rating| rating.v3_score.or(rating.v2_score).is_some());

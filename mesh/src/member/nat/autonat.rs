@@ -1,6 +1,6 @@
 //! Reachability tests by AutoNAT v1: a neighbour dials this site back. Each test has a short-lived swarm at both ends.
 //!
-//! The asker chooses only the port: libp2p's server replaces the IP address by the one from which the asker is seen.
+//! The client chooses only the port: libp2p's server replaces the IP address with the client's observed one.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,10 +24,10 @@ use crate::member::MeshMember;
 /// The time limit of a dial-back.
 pub(super) const DIAL_BACK_TIME: Duration = Duration::from_secs(3);
 
-/// Most neighbours asked.
+/// The maximum number of neighbours asked.
 const MAX_ASKED: usize = 3;
 
-/// Most ports tested.
+/// The maximum number of ports tested.
 const MAX_PORTS: usize = 4;
 
 /// The result of a reachability test.
@@ -116,7 +116,8 @@ impl Nat {
         }
     }
 
-    /// A failure always takes the whole time, so that the asker can't tell a closed port from another program's.
+    /// Dials a client back. A failure always takes the full timeout, so that the client can't tell a closed port from
+    /// another program's.
     async fn dial_back(&self, peer: NodeKey, address: PeerAddress) -> Option<()> {
         let dial = async {
             if Box::pin(self.network.endpoint()?.dial_back(peer, address)).await.is_none() {

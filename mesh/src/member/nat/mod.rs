@@ -28,7 +28,7 @@ use crate::tasks::Tasks;
 pub use autonat::Reachability;
 pub use upnp::PortMapping;
 
-/// Most requests of one neighbour that are served at once.
+/// The maximum number of concurrent requests served for one neighbour.
 const MAX_SERVED: usize = 16;
 
 /// The time limit of a request, for both sides.

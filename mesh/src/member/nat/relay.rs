@@ -1,7 +1,8 @@
 //! Circuit relay v2: this site as a relay for its neighbours, and as either end of a circuit.
 //!
-//! A site asks its neighbours to prepare a circuit. One that is connected with the target has the target make a
-//! reservation, and then says yes. So reservations are made on demand; they last as long as the link and need no renewal.
+//! A site asks its neighbours to prepare a circuit. A neighbour connected to the target has the target make a
+//! reservation, and then confirms. Reservations are thus made on demand; they last as long as the link and need no
+//! renewal.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -32,16 +33,16 @@ use crate::member::{MeshMember, Network};
 use crate::ports::RecordStore;
 use crate::tasks::Tasks;
 
-/// Most circuits through this site.
+/// The maximum number of circuits through this site.
 pub(super) const MAX_CIRCUITS: usize = 32;
 
-/// Most circuits through this site that begin or end at one neighbour.
+/// The maximum number of circuits through this site that begin or end at one neighbour.
 pub(super) const MAX_CIRCUITS_PER_SITE: usize = 8;
 
-/// New circuits of one neighbour at once; then it gets one a second.
+/// The burst limit for a neighbour's new circuits; after that it gets one a second.
 const CIRCUIT_BURST: NonZeroU32 = NonZeroU32::new(64).unwrap();
 
-/// Most reservations: one for each link that an endpoint accepts.
+/// The maximum number of reservations: one for each link that an endpoint accepts.
 const MAX_RESERVATIONS: usize = 1024;
 
 const YES: Bytes = Bytes::from_static(&[1]);
@@ -179,7 +180,7 @@ impl Client {
     }
 }
 
-/// Sends a request of one frame; `None` unless the neighbour says yes.
+/// Sends a request of one frame; `None` unless the neighbour accepts.
 pub(super) async fn ask(link: &Link, request: NatRequest, site: NodeKey) -> Option<()> {
     let (mut send, mut recv) = link.open(request.head()).await.ok()?;
     send.send(Bytes::copy_from_slice(&site.0)).await.ok()?;

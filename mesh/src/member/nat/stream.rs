@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::link::{Recv, Send, StreamError};
 
-/// Most bytes of a frame that is written.
+/// The maximum size of a written frame in bytes.
 const MAX_WRITE: usize = 64 * 1024;
 
 /// The counters that the streams of one connection share.
@@ -67,7 +67,7 @@ impl AsyncWrite for Substream {
             let frame = Bytes::copy_from_slice(&bytes[..length]);
             self.writing = Some(async move { send.send(frame).await.map(|()| Some(send)) }.boxed());
             self.written.fetch_add(length as u64, Ordering::Relaxed);
-            // The frame is taken either way; a pending write goes on with the next call.
+            // The frame is accepted either way; a pending write continues with the next call.
             let _ = self.poll_flush(cx)?;
         }
         Poll::Ready(Ok(length))

@@ -26,7 +26,7 @@ use crate::member::{Dial, MemberParts, MeshMember};
 use crate::ports::{IntakeOutcome, PeerTerms, PortFuture, RecordInfo, SavedPeers, Services};
 use crate::stage::{Fixed, Hand, MeshOf, NOW, Town, secret, soon};
 
-/// Real time, which a test can put forward.
+/// A real clock that a test can advance.
 #[derive(Debug)]
 struct RealClock {
     start: tokio::time::Instant,
@@ -204,7 +204,7 @@ impl Site {
         let clock = Arc::new(RealClock { start: tokio::time::Instant::now(), skipped: AtomicU64::new(0) });
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut config = EndpointConfig { listen_tcp: Some(any), ..EndpointConfig::new(any) };
-        // All sites have one address, and the circuits of the test of bounds say no hello.
+        // All sites share one address, and the circuits in the test of limits send no hello.
         config.caps.strangers_per_address = 4 * MAX_CIRCUITS;
         let door = Arc::new(Town::new(&mesh, number, &Hand::new()));
         let endpoint = Endpoint::open(config, &secret(number), door, clock.clone(), &Fixed(number)).unwrap();
@@ -397,7 +397,7 @@ async fn a_metered_site_ends_its_circuits_and_relays_no_more() {
     let before = sites[0].member.relayed_bytes();
     assert!(sites[1].relayed(2).await.is_none());
     assert_eq!(sites[0].member.relayed_bytes(), before);
-    // The same for sites that speak to libp2p without asking first.
+    // The same for sites that use libp2p without asking first.
     let (target, asker) = (&sites[2].member.nat.relay.client, &sites[1].member.nat.relay.client);
     soon(target.reserve(&sites[2].hub().await)).await.unwrap();
     assert!(soon(asker.open(&sites[1].hub().await, key(2))).await.is_none());

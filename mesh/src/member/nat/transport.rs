@@ -29,10 +29,10 @@ use crate::endpoint::PeerAddress;
 use crate::link::{Exchange, Link, LinkEnd, Recv, Send, StreamError, WeakLink};
 use crate::tasks::Tasks;
 
-/// Longer than any link lasts, and than any clock is wrong.
+/// A duration longer than any link's lifetime or any clock error.
 pub(super) const FOREVER: Duration = Duration::from_secs(20 * 365 * 24 * 60 * 60);
 
-/// Most streams of a neighbour, and most new connections, that wait for a swarm.
+/// The maximum number of a neighbour's streams, and of new connections, queued for a swarm.
 const QUEUE: usize = 32;
 
 /// The libp2p identity of an Ed25519 key: its protobuf form in an identity multihash.
@@ -63,7 +63,7 @@ pub(super) fn peer_address(address: &Multiaddr) -> Option<PeerAddress> {
     Some(PeerAddress::Tcp(SocketAddr::new(ip, port)))
 }
 
-/// The address of a neighbour whose link exists: libp2p wants one, and nobody dials it.
+/// A placeholder address for a connected neighbour. libp2p requires one, but it is never dialled.
 pub(super) fn no_address() -> Multiaddr {
     Protocol::Memory(0).into()
 }

@@ -1,4 +1,4 @@
-//! The file of `portolan apply`: YAML, TOML or JSON, strictly as written here. What it means is a [`Desired`].
+//! The input file of `portolan apply`: strict YAML, TOML or JSON, parsed into a [`Desired`].
 
 use std::collections::BTreeSet;
 
@@ -76,7 +76,7 @@ struct Group {
     source_group: Option<String>,
 }
 
-/// How a project stands for other registries.
+/// The proxy cache settings of a project.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Proxy {
@@ -151,7 +151,7 @@ struct Right {
     permissions: Vec<String>,
 }
 
-/// How a file is written.
+/// The format of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Written {
     /// YAML; JSON is YAML as well.
@@ -162,10 +162,10 @@ pub(super) enum Written {
     Json,
 }
 
-/// Reads a file.
+/// Parses a file.
 ///
 /// # Errors
-/// [`Code::Usage`]: the line that is wrong, and what was likely meant.
+/// [`Code::Usage`], with the offending line and a suggestion.
 pub(super) fn read(text: &str, written: Written) -> Result<Desired, Failure> {
     let document = match written {
         Written::Yaml => serde_saphyr::from_str(text).map_err(|error| error.to_string()),
@@ -186,12 +186,12 @@ fn refused(error: &str) -> Failure {
     }
 }
 
-/// The nearest of the names an error lists after the one that is not known.
+/// Suggests the expected field name closest to the unknown one in a parse error.
 fn meant(error: &str) -> Option<&str> {
     let (_, rest) = error.split_once("unknown field `")?;
     let (unknown, rest) = rest.split_once('`')?;
     let known = rest.lines().next()?.split_once("expected ")?.1;
-    // Some readers quote the names, some do not; "one of" is no name.
+    // Some parsers quote the names and some do not; "one of" is not a name.
     let names = known.split([',', ' ', '`']).filter(|word| !["", "one", "of", "or"].contains(word));
     nearest(unknown, names)
 }
@@ -253,7 +253,7 @@ fn governed(out: &mut Desired, project: Option<&str>, sections: Sections) -> Res
     Ok(())
 }
 
-/// What is set about a project that stands for others, in the spelling the node keeps it in.
+/// Adds a project's proxy cache settings, in the form that the node stores.
 fn proxy(fields: &mut Fields, proxy: Proxy) -> Result<(), Failure> {
     let list = |words: Option<Vec<String>>| words.map(|words| words.join(","));
     for (name, value) in [
@@ -322,7 +322,7 @@ fn of_robot(
     fields
 }
 
-/// The things of a section, which is covered from now on, if the file has it.
+/// Returns the items of a section, and marks the section as covered if the file has it.
 fn section<T>(out: &mut Desired, kind: Kind, project: Option<&str>, things: Option<Vec<T>>) -> Vec<T> {
     if things.is_some() {
         out.covers.insert((kind, project.map(str::to_owned)));
@@ -346,7 +346,7 @@ fn set(fields: &mut Fields, field: &str, value: Option<impl Serialize>) {
     }
 }
 
-/// What a structure says, without what it does not say.
+/// Returns the non-null fields of a struct.
 fn said(of: &impl Serialize) -> Fields {
     let all = serde_json::to_value(of).unwrap_or_default();
     all.as_object()

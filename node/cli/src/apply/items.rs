@@ -1,4 +1,4 @@
-//! Items of governed kinds in `apply`: what a file and a node say of them in one spelling, and the steps that change them.
+//! Items of governed kinds in `apply`: a common form for file and node, and the steps that change them.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ fn fields_of(spec: &KindSpec) -> impl Iterator<Item = &FieldSpec> {
     spec.commands.iter().flat_map(|commands| commands.fields)
 }
 
-/// The fields of an item of a file, spelt as the node will show them, so that a second run changes nothing.
+/// Normalizes a file item's fields to the node's form, so that a second run changes nothing.
 pub(super) fn wanted(spec: &KindSpec, mut item: Fields) -> Result<Fields, Failure> {
     if let Some((name, commands)) = item.remove("preset").zip(spec.commands.as_ref()) {
         for (key, value) in preset(commands, &raw(&name, ""))?.fields.as_object().into_iter().flatten() {
@@ -54,7 +54,7 @@ pub(super) fn wanted(spec: &KindSpec, mut item: Fields) -> Result<Fields, Failur
     body(spec, &item).map(|_| item)
 }
 
-/// A text as the node will show it.
+/// Normalizes a text to the form that the node returns.
 fn as_shown(field: &FieldSpec, text: &str) -> Result<String, DirectoryError> {
     Ok(match field.input {
         FieldInput::RegistryUrl => origin(text)?,
@@ -105,7 +105,7 @@ pub(super) fn current(node: &Connection, desired: &Desired, project: Option<&str
     Ok(state)
 }
 
-/// A field of an answer as a file would have it. An absent field has its default.
+/// Converts a response field to its form in a file. An absent field has its default.
 fn shown(input: FieldInput, value: &Value) -> Option<Value> {
     Some(match input {
         FieldInput::Text(_)

@@ -1,7 +1,7 @@
-//! `portolan apply`: makes what governs an installation what a file says.
+//! `portolan apply`: makes an installation's governance match a file.
 //!
-//! [`mod@file`] reads what shall be, [`node`] what is, [`plan`] decides what to do, and [`node`] does it. [`theirs`] takes what
-//! shall be from another installation, for `portolan import harbor`.
+//! [`mod@file`] reads the desired state, [`node`] reads the current state, [`plan`] computes the steps, and [`node`]
+//! executes them. [`theirs`] reads the desired state from another installation, for `portolan import harbor`.
 
 mod file;
 mod items;
@@ -62,13 +62,13 @@ impl Apply {
             return Ok(Exit::Ok);
         }
         if !session.global.yes {
-            // Who is asked must see about what; stdout is for the outcome.
+            // Show the plan with the prompt; stdout is for the outcome.
             session.terminal.warn(&format!("this will be done:\n{}", plan::text(&steps)));
         }
         session.sure(&format!("Do this at {}?", connection.name()))?;
         let mut shown = Vec::new();
         let done = carry_out(session, &connection, &desired, &steps, self.prune, &mut shown);
-        // Secrets are shown even when a later step failed: nobody can ask for them again.
+        // Show secrets even if a later step failed, because they cannot be retrieved again.
         let mut text = if session.global.yes { plan::text(&steps) } else { String::new() };
         for Shown { key, secret } in &shown {
             text.push_str(&format!("{}: {}\n", line(&key.to_string()), secret.reveal()));
@@ -99,7 +99,7 @@ fn carry_out(
     for step in steps.iter().filter(|step| step.act != Act::Leave) {
         one(step, shown)?;
     }
-    // Whoever makes a project is its member. Where the file says who the members are, it is not for us to add one.
+    // A project's creator becomes a member. If the file lists the members, we must not add one.
     let is_new = |step: &&Step| step.key.kind == Kind::Project && matches!(step.act, Act::Create(_));
     let new: BTreeSet<_> = steps.iter().filter(is_new).map(|step| Some(step.key.name.clone())).collect();
     if prune && !new.is_empty() {

@@ -1,4 +1,4 @@
-//! People, groups and roles that a plan needs: whether they are there is told before anything is done.
+//! Checks up front that the users, groups and roles that a plan needs exist.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,10 @@ use crate::connection::Connection;
 use crate::failure::{Code, Failure};
 use crate::{group, role, user};
 
-/// Refuses a plan that names somebody or something that is neither there nor made by it.
+/// Rejects a plan that refers to anything that neither exists nor is created by it.
 ///
 /// # Errors
-/// [`Code::NotFound`], with all of them.
+/// [`Code::NotFound`], listing all that are missing.
 pub(super) fn check(node: &Connection, desired: &Desired, steps: &[Step]) -> Result<(), Failure> {
     let needed: BTreeSet<(Kind, String)> = steps.iter().flat_map(needs).collect();
     let is_made =
@@ -27,7 +27,7 @@ pub(super) fn check(node: &Connection, desired: &Desired, steps: &[Step]) -> Res
         } else {
             ("user", user::find(node, &name).map(drop))
         };
-        // Who may not look is told by the node when it comes to that.
+        // If the caller may not read it, the node reports that when the step runs.
         if found.is_err_and(|failure| failure.code == Code::NotFound) {
             missing.push(format!("there is no {what} {name:?}"));
         }

@@ -1,4 +1,4 @@
-//! What a node holds, read as a [`State`]; and one step of a plan carried out on it.
+//! Reads a node's [`State`], and executes the steps of a plan on it.
 
 use serde_json::{Value, json};
 
@@ -16,13 +16,13 @@ use services::directory::LOCAL_SOURCE;
 /// A secret that is shown once.
 #[derive(Debug)]
 pub(super) struct Shown {
-    /// Of what.
+    /// The item that it belongs to.
     pub(super) key: Key,
     /// The secret.
     pub(super) secret: Secret,
 }
 
-/// What the node holds of the kinds the file speaks of.
+/// Reads the node's state for the kinds that the file mentions.
 pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Failure> {
     let mut state = items::current(node, desired, None)?;
     let speaks = |kind: Kind, of: Option<&str>| desired.mentions(kind, of);
@@ -41,7 +41,7 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
     if speaks(Kind::User, None) {
         for one in node.list(&format!("{API}/users"))? {
             let name = raw(&one, "/username");
-            // The first account can't be pruned, and a file does not list the people of a source.
+            // The first account can't be pruned, and a file does not list users from an identity source.
             if (one["user_id"] != 1 && one["identity"].is_null()) || named(Kind::User, &name) {
                 let admin = json!(one["sysadmin_flag"] == true || one["admin_role_in_auth"] == true);
                 let (disabled, login_at) = (json!(one["disabled"] == true), json!(one["login_at"].as_array()));
@@ -134,7 +134,7 @@ fn of_robot(robot: &Value) -> Fields {
     of(robot, &["description"], more)
 }
 
-/// `user:eve`, `group:ops`: whom a member or grant is about.
+/// Formats the subject of a membership or grant: `user:eve`, `group:ops`.
 fn who(entity: &Value) -> String {
     let kind = if entity["entity_type"] == "g" { "group" } else { "user" };
     format!("{kind}:{}", raw(entity, "/entity_name"))
@@ -153,7 +153,7 @@ fn short(full: &str, prefix: &str) -> String {
     name.split_once('+').map_or(name, |(_, name)| name).to_owned()
 }
 
-/// Carries out one step. What is made with a secret is added to `shown` at once.
+/// Executes one step. Any new secret is added to `shown` at once.
 pub(super) fn carry_out(node: &Connection, step: &Step, shown: &mut Vec<Shown>) -> Result<(), Failure> {
     match &step.act {
         Act::Leave => Ok(()),
@@ -166,12 +166,12 @@ pub(super) fn carry_out(node: &Connection, step: &Step, shown: &mut Vec<Shown>) 
     }
 }
 
-/// The project of a thing that is in one.
+/// Returns the project of a project-scoped item.
 fn within(key: &Key) -> &str {
     key.project.as_deref().unwrap_or_default()
 }
 
-/// Whom a member or grant is about, over which repositories: name, whether it is a group, pattern.
+/// Splits the key of a member or grant into name, whether it is a group, and repository pattern.
 pub(super) fn parts(name: &str) -> (&str, bool, &str) {
     let (who, pattern) = name.split_once(' ').unwrap_or((name, ""));
     match who.split_once(':') {
@@ -224,7 +224,7 @@ fn create(node: &Connection, key: &Key, fields: &Fields, shown: &mut Vec<Shown>)
             }
             node.send(&format!("{API}/users"), &document)?;
             shown.push(Shown { key: key.clone(), secret });
-            // One is made without any of them.
+            // A new one starts with none of these set.
             let said = fields.iter().filter(|(field, value)| **value == json!(true) || *field == "login_at");
             change(node, key, &said.map(|(field, value)| (field.clone(), value.clone())).collect())
         }
@@ -255,7 +255,7 @@ fn create(node: &Connection, key: &Key, fields: &Fields, shown: &mut Vec<Shown>)
             let disable = document["disable"] == true;
             let made = robot::create(node, &document)?;
             shown.push(Shown { key: key.clone(), secret: Secret::from(raw(&made, "/secret")) });
-            // Some servers make every robot able to log in.
+            // Some servers create every robot enabled.
             if disable { change(node, key, &Fields::from([("disabled".to_owned(), json!(true))])) } else { Ok(()) }
         }
     }
@@ -341,7 +341,7 @@ fn change(node: &Connection, key: &Key, fields: &Fields) -> Result<(), Failure> 
             let role = fields.get("role").map(|role| raw(role, "")).unwrap_or_default();
             member::put(node, within(key), who, group, &role)
         }
-        // A right can't be changed in place: whoever has it is without it for a moment, never with more.
+        // A grant can't be changed in place. Its subject briefly has fewer rights, never more.
         Kind::Grant => {
             delete(node, key)?;
             create(node, key, fields, &mut Vec::new())

@@ -1,4 +1,4 @@
-//! What is read of a node, and what a step asks of it.
+//! Tests of reading a node's state, and of the requests that each step sends.
 
 use super::super::file::{Written, read};
 use super::super::plan::{is_empty, plan};

@@ -1,4 +1,4 @@
-//! What must change so that an installation is what a file says: decided here, without asking or telling anyone.
+//! Computes the changes that make an installation match a file. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -10,10 +10,10 @@ use crate::plain::line;
 use crate::quota;
 use services::registry::governed::{GovernedResource, KindAccess, KindSpec, LabelKind, RoleKind};
 
-/// What is governed, in the order in which one thing needs another.
+/// The kinds of managed items, in dependency order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// All settings together: one thing, always there.
+    /// All settings, as one item that always exists.
     Settings,
     /// An item of a governed kind that defines rights, such as a role.
     RightsItem(&'static KindSpec),
@@ -29,7 +29,7 @@ pub(super) enum Kind {
     ProjectItem(&'static KindSpec),
     /// A user or group in a project.
     Member,
-    /// A right over single repositories.
+    /// A permission on individual repositories.
     Grant,
     /// An account for a program.
     Robot,
@@ -37,68 +37,67 @@ pub(super) enum Kind {
     RobotItem(&'static KindSpec),
 }
 
-/// One governed thing by its name.
+/// The identity of a managed item.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
-    /// What.
+    /// Its kind.
     pub(super) kind: Kind,
-    /// In which project, if in one.
+    /// Its project, if any.
     pub(super) project: Option<String>,
-    /// Its name; of members and grants with who is meant: `user:eve`, `group:ops app/**`.
+    /// Its name. For members and grants it includes the subject: `user:eve`, `group:ops app/**`.
     pub(super) name: String,
 }
 
-/// What is said of one thing.
+/// The fields of one item.
 pub(super) type Fields = BTreeMap<String, Value>;
-/// All there is.
+/// All items.
 pub(super) type State = BTreeMap<Key, Fields>;
-/// Things of one kind in one place.
+/// The items of one kind in one project, or in the system.
 pub(super) type Section = (Kind, Option<String>);
 
-/// What shall be.
+/// The desired state.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Desired {
-    /// The things. A field that is not named stays as it is.
+    /// The items. A field that is not named stays unchanged.
     pub(super) things: State,
-    /// Sections the file speaks of: what is in one of them and not named may be pruned.
+    /// The sections that the file has. Their unlisted items may be pruned.
     pub(super) covers: BTreeSet<Section>,
 }
 
 /// One field that changes.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Change {
-    /// Which.
+    /// The field's name.
     pub(super) field: String,
-    /// What it is.
+    /// The current value.
     pub(super) from: Value,
-    /// What it shall be.
+    /// The desired value.
     pub(super) to: Value,
 }
 
-/// What is done with one thing.
+/// The action on one item.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Act {
-    /// It is made.
+    /// Create it.
     Create(Fields),
-    /// It is changed.
+    /// Update it.
     Change(Vec<Change>),
-    /// It is as it shall be.
+    /// Leave it unchanged.
     Leave,
-    /// It goes.
+    /// Delete it.
     Delete,
 }
 
 /// One step of a plan.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Step {
-    /// With what.
+    /// The item.
     pub(super) key: Key,
-    /// What.
+    /// The action.
     pub(super) act: Act,
 }
 
-/// The way from what is to what shall be: first what is made and changed, each after what it needs; then what goes, in
-/// the opposite order.
+/// Computes the plan: creations and updates in dependency order, then deletions in reverse order.
 pub(super) fn plan(current: &State, desired: &Desired, prune: bool) -> Vec<Step> {
     let toward = desired.things.iter().map(|(key, wanted)| {
         let act = current.get(key).map_or_else(|| Act::Create(wanted.clone()), |now| changes(now, wanted));
@@ -121,7 +120,7 @@ fn changes(now: &Fields, wanted: &Fields) -> Act {
     if changes.is_empty() { Act::Leave } else { Act::Change(changes) }
 }
 
-/// Whether a plan does anything.
+/// Whether a plan changes nothing.
 pub(super) fn is_empty(steps: &[Step]) -> bool {
     steps.iter().all(|step| step.act == Act::Leave)
 }
@@ -139,7 +138,7 @@ impl Kind {
     pub(super) const LABEL: Self = Self::of(LabelKind::SPEC, false);
     pub(super) const PROJECT_LABEL: Self = Self::of(LabelKind::SPEC, true);
 
-    /// The place of a governed kind in the order of a plan.
+    /// Returns the position of a governed kind in the order of a plan.
     pub(super) const fn of(spec: &'static KindSpec, in_project: bool) -> Self {
         match (in_project, spec.access) {
             (true, _) => Self::ProjectItem(spec),
@@ -153,7 +152,7 @@ impl Kind {
         }
     }
 
-    /// The word for it.
+    /// The kind's display name.
     pub(super) const fn word(self) -> &'static str {
         match self {
             Self::Settings => "settings",
@@ -180,7 +179,7 @@ impl std::fmt::Display for Key {
     }
 }
 
-/// The plan as people read it: every thing, and of what changes every field.
+/// Formats the plan as text: every item, and every changed field.
 pub(super) fn text(steps: &[Step]) -> String {
     let mut out = String::new();
     let mut counts = [0_usize; 4];
@@ -212,13 +211,13 @@ pub(super) fn text(steps: &[Step]) -> String {
     out
 }
 
-/// Says so if a step leaves a directory or a provider without its secret, which no file holds.
+/// Returns a warning if a step leaves a directory or a provider without its secret, which no file holds.
 pub(super) fn missing_secret(Step { key, act }: &Step) -> Option<String> {
     let Kind::RightsItem(spec) = key.kind else {
         return None;
     };
     let is_directory = spec.record == RecordKind::LDAP_DIRECTORY;
-    // A node keeps a secret only while it goes to the same place.
+    // A node keeps a secret only while its destination stays the same.
     let (secret, flag, place) = if is_directory {
         (
             "search password",
@@ -246,12 +245,12 @@ pub(super) fn missing_secret(Step { key, act }: &Step) -> Option<String> {
     is_missing.then(|| format!("{key} {cause} {secret}. Enter it afterwards: {edit}"))
 }
 
-/// A value of the plan, a quota with its unit.
+/// Formats a value of the plan; a quota gets its unit.
 fn shown(field: &str, value: &Value) -> String {
     value.as_i64().filter(|_| field == "quota").map_or_else(|| value.to_string(), quota::shown)
 }
 
-/// The plan for programs.
+/// Formats the plan as JSON.
 pub(super) fn data(steps: &[Step]) -> Value {
     let one = |Step { key, act }: &Step| {
         let (word, fields) = match act {
@@ -287,7 +286,7 @@ mod tests {
         pairs.iter().map(|(field, value)| ((*field).to_owned(), value.clone())).collect()
     }
 
-    /// What a node that obeys becomes by a plan.
+    /// Returns the state of a node after executing a plan.
     fn carried_out(mut state: State, steps: &[Step]) -> State {
         for Step { key, act } in steps {
             match act {
@@ -371,7 +370,7 @@ mod tests {
         prop::collection::btree_map("[ab]", (0..3_u8).prop_map(Value::from), 0..3)
     }
 
-    /// A state in which whatever is in a project has that project.
+    /// Generates a state in which the project of every project-scoped item exists.
     fn some_state() -> impl Strategy<Value = State> {
         let kinds =
             prop_oneof![Just(Kind::ROLE), Just(Kind::User), Just(Kind::Group), Just(Kind::LABEL), Just(Kind::Project)];
@@ -389,7 +388,7 @@ mod tests {
         })
     }
 
-    /// All sections of what is wanted, so that everything else may go.
+    /// Returns all sections of the desired state, so that everything else may be pruned.
     fn all_of(things: &State) -> BTreeSet<Section> {
         let mut covers: BTreeSet<Section> =
             [Kind::ROLE, Kind::User, Kind::Group, Kind::LABEL, Kind::Project].map(|kind| (kind, None)).into();

@@ -42,7 +42,7 @@ impl<'de, T: Deserialize<'de>, const IN_PROJECT: bool> Visitor<'de> for OuterMap
     }
 }
 
-/// Hands a map on to a derived struct, and keeps the sections for itself.
+/// Forwards a map to a derived struct, and extracts the sections.
 struct Splitter<A> {
     map: A,
     in_project: bool,

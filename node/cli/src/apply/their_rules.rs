@@ -1,5 +1,5 @@
-//! The replication rules of another installation, taken over. They arrive disabled and their upstreams without a login: no
-//! password is revealed, and the old installation may still run the same rules.
+//! Import of another installation's replication rules. They are created disabled, and their upstreams without a login:
+//! the source reveals no passwords, and may still run the same rules.
 
 use serde_json::{Value, json};
 use services::registry::governed::{GovernedResource, ReplicationRuleKind, UpstreamKind};
@@ -23,7 +23,7 @@ const RULE_FIELDS: [&str; 11] = [
     "single_active_replication",
 ];
 
-/// The rules there whose names are free here. An installation that shows none has none.
+/// Returns the source's rules whose names are unused here. If they cannot be listed, there are none.
 pub(super) fn missing(theirs: &Connection, here: &Connection) -> Result<Vec<Value>, Failure> {
     let mut rules = Collection::open(theirs, ReplicationRuleKind::SPEC, None)?.list().unwrap_or_default();
     if !rules.is_empty() {

@@ -1,5 +1,5 @@
-//! What governs another installation (a Harbor, or another Portolan), taken over into this one: what is missing here is made,
-//! and what is here stays as it is. Both are read by the interface they share, and compared as a file of `apply` is.
+//! Import of the governance of another installation (Harbor or Portolan). Missing items are created, and existing ones
+//! stay unchanged. Both sides are read through their common API and compared as in `apply`.
 
 use std::collections::BTreeSet;
 
@@ -15,37 +15,37 @@ use crate::transport::{API, raw};
 use crate::{member, robot};
 use services::policy::rights::matches;
 
-/// What is to be made, and what can't be taken over.
+/// An import plan: the items to create, and those that cannot be imported.
 #[derive(Debug, Default)]
 pub(crate) struct Takeover {
-    /// The projects whose content is meant.
+    /// The projects whose content is imported.
     pub(crate) projects: Vec<String>,
-    /// What is there and does not come along, with the reason.
+    /// The items that are not imported, each with the reason.
     pub(crate) left: Vec<String>,
     steps: Vec<Step>,
-    /// Replication rules, as the other installation shows them.
+    /// Replication rules, as the other installation returns them.
     rules: Vec<Value>,
 }
 
-/// What came of it.
+/// The result of an import.
 #[derive(Debug, Default)]
 pub(crate) struct Taken {
-    /// Robots as they log in, with their secrets.
+    /// The login names of the robots, with their secrets.
     pub(crate) robots: Vec<(String, crate::login::Secret)>,
-    /// Accounts that were made, and are disabled.
+    /// The created accounts, which are disabled.
     pub(crate) accounts: Vec<String>,
-    /// What could not be made, and why.
+    /// The items that could not be created, with the errors.
     pub(crate) failed: Vec<(String, Failure)>,
 }
 
-/// What may be read there.
+/// The caller's read access at the source.
 struct Sight {
     administers: bool,
     all: bool,
 }
 
 impl Takeover {
-    /// Looks at both, and changes neither.
+    /// Compares both installations without changing either.
     pub(crate) fn plan(theirs: &Connection, here: &Connection, projects: &[String]) -> Result<Self, Failure> {
         let mut takeover = Self::default();
         let mut asked = Desired::default();
@@ -82,7 +82,7 @@ impl Takeover {
         Ok(takeover)
     }
 
-    /// What is to be asked about a project.
+    /// Determines which sections of a project to read.
     fn look_at(&mut self, theirs: &Connection, project: &Value, name: &str, asked: &mut Desired, sight: &Sight) {
         let registries = project["registries"].as_array().is_some_and(|all| !all.is_empty());
         if registries || project["registry_id"].as_i64().is_some_and(|id| id > 0) {
@@ -94,7 +94,7 @@ impl Takeover {
         let fields = if sight.administers { Fields::from([("quota".into(), Value::Null)]) } else { Fields::new() };
         asked.things.insert(Key { kind: Kind::Project, project: None, name: name.to_owned() }, fields);
         asked.covers.insert((Kind::PROJECT_LABEL, Some(name.to_owned())));
-        // Who sees a project need not see who is in it.
+        // A caller that can see a project may be unable to list its members.
         for (kind, what, seen) in [
             (Kind::Member, "members", member::list(theirs, name).is_ok()),
             (Kind::Robot, "robots", robot::of_project(theirs, name).is_ok()),
@@ -107,11 +107,11 @@ impl Takeover {
         }
     }
 
-    /// What was read there, as it is to be here.
+    /// Converts the source's state into the desired state here.
     fn taken_over(&mut self, theirs: State) -> State {
         let mut wanted = State::new();
         for (key, mut fields) in theirs {
-            // A field that says nothing is no wish.
+            // An empty field sets nothing.
             fields.retain(|_, value| *value != json!("") && !value.is_null());
             match key.kind {
                 Kind::Project if !self.projects.contains(&key.name) => continue,
@@ -129,7 +129,7 @@ impl Takeover {
                     }
                 }
                 Kind::Member => {
-                    // Who is a member has to be somebody here. What else is known of them says the list of accounts.
+                    // A member must exist here. Its other details come from the list of accounts.
                     let (kind, name) = key.name.split_once(':').unwrap_or(("user", &key.name));
                     let (kind, fields) = match kind {
                         "group" => (Kind::Group, Fields::new()),
@@ -150,7 +150,7 @@ impl Takeover {
         wanted
     }
 
-    /// Leaves a robot the rights that exist here. `false`: there are none.
+    /// Keeps only those rights of a robot that exist here. Returns `false` if none remain.
     fn rights(&mut self, key: &Key, fields: &mut Fields) -> bool {
         let Some(places) = fields.get_mut("rights").and_then(Value::as_object_mut) else { return false };
         let (mut left, projects) = (BTreeSet::new(), &self.projects);
@@ -176,7 +176,7 @@ impl Takeover {
         !places.is_empty()
     }
 
-    /// What is to be made, for people.
+    /// Formats the plan as text.
     pub(crate) fn text(&self) -> String {
         let left: String = self.left.iter().map(|one| format!("left    {}\n", line(one))).collect();
         let rule = |name: &String| format!("create  replication rule {}: disabled, without a login\n", line(name));
@@ -187,15 +187,15 @@ impl Takeover {
         self.rules.iter().map(|rule| raw(rule, "/name")).collect()
     }
 
-    /// The same for programs.
+    /// Formats the plan as JSON.
     pub(crate) fn data(&self) -> Value {
         json!({ "plan": plan::data(&self.steps), "left": self.left, "replication_rules": self.rule_names() })
     }
 
-    /// Makes it. What can't be made does not keep the rest.
+    /// Executes the import. A failed item does not stop the rest.
     ///
     /// # Errors
-    /// [`Failure`]: the node is gone. What was made until then is in `taken`.
+    /// [`Failure`] if the node is unreachable. The items created so far are in `taken`.
     pub(crate) fn carry_out(
         &self,
         here: &Connection,
@@ -233,7 +233,7 @@ impl Takeover {
     }
 }
 
-/// An account nobody can log in to until it gets a password: there is none to take over.
+/// Returns the fields of an account that cannot log in until it gets a password, as passwords cannot be imported.
 fn account(mut fields: Fields) -> Fields {
     fields.retain(|name, value| name != "admin" || *value == json!(true));
     fields.insert("disabled".into(), json!(true));

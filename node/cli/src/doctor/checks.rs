@@ -1,4 +1,4 @@
-//! The checks, in the order in which they are worth reading: each a pure function over the facts.
+//! The checks, in display order. Each is a pure function of the facts.
 
 use std::time::Duration;
 
@@ -16,53 +16,53 @@ use wire::overview::ProblemSeverity;
 use wire::overview::rules::{self, Finding};
 use wire::sites::MeshOverview;
 
-/// Nobody ran this version before: 2026-01-01.
+/// The earliest plausible time for this version: 2026-01-01.
 const EARLIEST: Timestamp = Timestamp(1_767_225_600_000);
-/// Files a node has open beside one for each connection.
+/// The files that a node has open besides one per connection.
 const OTHER_FILES: u64 = 1024;
 
-/// How a check ended.
+/// The outcome of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
-    /// As it should be.
+    /// Passed.
     Ok,
-    /// To be looked at.
+    /// Needs attention.
     Warn,
-    /// To be mended.
+    /// Must be fixed.
     Fail,
 }
 
-/// What was found.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Check {
-    /// Which check.
+    /// The check's name.
     pub name: &'static str,
-    /// How it ended.
+    /// Its outcome.
     pub state: State,
-    /// What is there.
+    /// The finding.
     pub cause: String,
-    /// What follows from it.
+    /// The consequence.
     pub effect: Option<String>,
-    /// What to type.
+    /// The suggested command or fix.
     pub fix: Option<String>,
 }
 
 impl Check {
-    /// Nothing to do.
+    /// Creates a passed check.
     #[must_use]
     pub fn ok(name: &'static str, cause: impl Into<String>) -> Self {
         Self { name, state: State::Ok, cause: cause.into(), effect: None, fix: None }
     }
 
-    /// Something to look at.
+    /// Creates a warning.
     #[must_use]
     pub fn warn(name: &'static str, cause: impl Into<String>, effect: &str, fix: impl Into<String>) -> Self {
         let (effect, fix) = (Some(effect.into()), Some(fix.into()));
         Self { name, state: State::Warn, cause: cause.into(), effect, fix }
     }
 
-    /// Something to mend.
+    /// Creates a failure.
     #[must_use]
     pub fn fail(name: &'static str, cause: impl Into<String>, effect: &str, fix: impl Into<String>) -> Self {
         Self { state: State::Fail, ..Self::warn(name, cause, effect, fix) }
@@ -79,7 +79,7 @@ impl Check {
     }
 }
 
-/// Every check.
+/// Runs all checks.
 #[must_use]
 pub fn all(facts: &Facts) -> Vec<Check> {
     let checks: [fn(&Facts) -> Check; 22] = [
@@ -368,7 +368,7 @@ fn listener(facts: &Facts) -> Check {
     Check::ok("listener", cause)
 }
 
-/// The port can't be had, and by whom it is held when that is known.
+/// Reports that the port cannot be bound, and its holder if known.
 fn no_port(facts: &Facts) -> Check {
     let (listen, effect) = (&facts.config.http.listen, "a node can't listen on this address");
     let fail = |cause: String, fix: &str| Check::fail("listener", cause, effect, fix);

@@ -1,4 +1,4 @@
-//! Each check over facts made up for it.
+//! Tests of each check with synthetic facts.
 
 use protocol::seam::Space;
 

@@ -7,7 +7,7 @@ use super::checks::Check;
 use crate::plain::line;
 use crate::words::ago;
 
-/// A check for each finding, and the count: as a check of its own if all is well. None at a site that does not count.
+/// Returns a check for each finding, or one with the counts if all is well. Empty at a site that does not count copies.
 pub(crate) fn checks(status: &NodeStatus, now: Timestamp) -> Vec<Check> {
     let Some(counts) = &status.copies else { return Vec::new() };
     let mut figures = format!(

@@ -1,4 +1,4 @@
-//! What `doctor` looks at, gathered at the edge: reading only, but for the probe's own two files.
+//! The inputs of `doctor`. Gathering them is read-only, except for the probe's two files.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -25,19 +25,19 @@ use ground::config::Config;
 use ground::config::load::load;
 use ground::config::read::read;
 
-/// A node that does not answer a question about its health by then is not well.
+/// The timeout for a health request, after which the node counts as unhealthy.
 const WITHIN: Duration = Duration::from_secs(10);
 
 /// The data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Directory {
-    /// Not there.
+    /// It does not exist.
     Missing,
-    /// Something, but no directory.
+    /// The path exists but is not a directory.
     NotDirectory,
-    /// Can't be looked at.
+    /// It cannot be inspected.
     Unreadable(String),
-    /// There.
+    /// It exists.
     Present {
         /// User who owns it.
         owner: u32,
@@ -46,12 +46,12 @@ pub enum Directory {
     },
 }
 
-/// Everything the checks look at.
+/// The inputs of all checks.
 #[derive(Clone, Debug)]
 pub struct Facts {
     /// The configuration in effect, or the defaults when it is wrong.
     pub config: Config,
-    /// What is wrong with it.
+    /// The errors in the configuration.
     pub config_errors: Vec<String>,
     /// The URL of the remembered log-in, when the node is reached by that and not by a data directory.
     pub login: Option<String>,
@@ -63,31 +63,31 @@ pub struct Facts {
     pub mount: Option<Mount>,
     /// The outcome of the probe; `None` when there was nowhere to try.
     pub probe: Option<Result<(), Fault>>,
-    /// Room on the disk; `None` when it is not known.
+    /// The disk space; `None` if unknown.
     pub space: Option<Space>,
-    /// What the node says of itself.
+    /// The node's status.
     pub node: Result<NodeStatus, Failure>,
-    /// The port it would listen on; `None` when it answers.
+    /// The state of the node's port; `None` if the node answers.
     pub port: Option<Port>,
     /// The mesh as the node sees it; `None` when no node answers.
     pub mesh: Option<MeshOverview>,
-    /// The node's test of its reachability, or why there is none; `None` when no node answers.
+    /// The node's reachability test, or its failure; `None` when no node answers.
     pub reachability: Option<Result<SiteReachability, Failure>>,
-    /// Why it is not ready, when it answers; `None` when it does not.
+    /// The node's readiness, with the reason if it is not ready; `None` if it does not answer.
     pub ready: Option<Result<(), String>>,
     /// Wall-clock time.
     pub now: Timestamp,
-    /// How many files a process started from here may have open; `None` for no limit.
+    /// The open-file limit for a process started from here; `None` for no limit.
     pub open_files: Option<u64>,
     /// Files in the data directory that look as if they held a password.
     pub password_files: Vec<PathBuf>,
-    /// Runtimes of this machine that get from a public registry what the node refuses.
+    /// Local container runtimes that fall back to a public registry for images that the node refuses.
     pub falling_back: Vec<&'static str>,
-    /// Directories and providers that the node can't ask.
+    /// Directories and providers that the node can't query.
     pub failing_sources: Vec<IdentitySourceResp>,
 }
 
-/// Gathers them.
+/// Gathers the facts.
 pub(crate) fn gather(session: &Session<'_>) -> Facts {
     let (mut config, config_errors) = configuration(session);
     let mut login = None;
@@ -142,7 +142,7 @@ fn configuration(session: &Session<'_>) -> (Config, Vec<String>) {
     match read(session.wanted(Vec::new())) {
         Ok(loaded) => (loaded.config, Vec::new()),
         Err(errors) => {
-            // The other checks go on with what the flags say over the defaults.
+            // The other checks continue with the defaults, overridden by the flags.
             let flags = session.wanted(Vec::new()).flags;
             let fallback = load(&ground::config::load::ConfigSources { flags, ..Default::default() });
             let config = fallback.map(|loaded| loaded.config).unwrap_or_default();
@@ -160,7 +160,7 @@ fn directory(path: &Path) -> Directory {
     }
 }
 
-/// The path itself, or the nearest directory above it that is there, without links.
+/// Returns the canonical form of the path, or of its nearest existing ancestor.
 fn existing(path: &Path) -> Option<PathBuf> {
     let absolute = std::path::absolute(path).ok()?;
     absolute.ancestors().find_map(|path| path.canonicalize().ok())

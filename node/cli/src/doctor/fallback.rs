@@ -1,4 +1,4 @@
-//! Whether a runtime of this machine gets from the public registry what the node refuses.
+//! The check for local container runtimes that fall back to a public registry when the node refuses an image.
 
 use std::path::Path;
 

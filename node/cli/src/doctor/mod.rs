@@ -1,6 +1,6 @@
-//! `portolan doctor`: looks at this machine and its node, and says what to do.
+//! `portolan doctor`: checks this machine and its node, and suggests fixes.
 //!
-//! [`facts`] are gathered first, at the edge; [`checks`] are pure functions over them.
+//! [`facts`] are gathered first, with all I/O; [`checks`] are pure functions of them.
 
 pub mod checks;
 pub(crate) mod copies;
@@ -52,7 +52,7 @@ fn text(checks: &[Check], terminal: &Terminal) -> String {
             rows.push(vec![String::new(), line.clone()]);
         }
     }
-    // The words come last: their colours have a length, but no width.
+    // Add the state words after alignment: their colour codes have length but no width.
     words.iter().zip(columns(&rows).lines()).map(|(word, line)| format!("{word}  {line}\n")).collect()
 }
 

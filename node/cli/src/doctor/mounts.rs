@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 /// A mounted file system.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
-    /// Where it is mounted.
+    /// The mount point.
     pub point: PathBuf,
     /// Its kind: `ext4`.
     pub kind: String,
@@ -13,21 +13,21 @@ pub struct Mount {
     pub options: Vec<String>,
 }
 
-/// What a kind of file system is good for.
+/// The suitability of a file system type for a node's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Suits {
     /// Keeps what was synced.
     Yes,
-    /// Gone after a restart of the machine.
+    /// Loses its data at a reboot.
     Volatile,
-    /// Keeps data, but what a sync or a lock means depends on others.
+    /// Keeps data, but the semantics of syncs and locks depend on other layers.
     Doubtful,
-    /// Not one we know.
+    /// An unknown type.
     Unknown,
 }
 
 impl Mount {
-    /// What its kind is good for.
+    /// Returns the suitability of its type.
     #[must_use]
     pub fn suits(&self) -> Suits {
         match self.kind.as_str() {
@@ -47,8 +47,8 @@ impl Mount {
     }
 }
 
-/// The mount that `path`, absolute and without links, is on: the one with the longest mount point, and of those mounted
-/// over each other the last.
+/// Returns the mount of `path`, which must be canonical: the one with the longest mount point, and the last of stacked
+/// mounts.
 #[must_use]
 pub fn mount_of(mountinfo: &str, path: &Path) -> Option<Mount> {
     let mounts = mountinfo.lines().filter_map(parse).filter(|mount| path.starts_with(&mount.point));
@@ -67,7 +67,7 @@ fn parse(line: &str) -> Option<Mount> {
     Some(Mount { point: point.into(), kind, options: options.map(Into::into).collect() })
 }
 
-/// Spaces and the like are written as `\040`.
+/// Decodes octal escapes, such as `\040` for a space.
 fn unescape(text: &str) -> String {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();

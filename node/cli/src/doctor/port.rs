@@ -1,4 +1,4 @@
-//! Whether the port of the node is free, and which program has it when it is not.
+//! The check of whether the node's port is free, and of which program holds it.
 
 use std::io;
 use std::net::TcpListener;
@@ -6,15 +6,15 @@ use std::net::TcpListener;
 /// The port a node would listen on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Port {
-    /// A node can take it.
+    /// A node can bind it.
     Free,
-    /// Another program has it: its name and the number of its process, when this user may know them.
+    /// Another program holds it. Includes its name and process ID if this user may see them.
     Taken(Option<(String, i32)>),
-    /// Nobody can take it, or not this user.
+    /// It cannot be bound, at least by this user.
     Unusable(String),
 }
 
-/// Tries the port, and lets go of it again.
+/// Binds the port and releases it again.
 #[must_use]
 pub fn look(address: &str) -> Port {
     match TcpListener::bind(address) {
@@ -24,7 +24,7 @@ pub fn look(address: &str) -> Port {
     }
 }
 
-/// Who listens there. Processes of others are seen by root alone.
+/// Finds the process that listens there. Only root sees other users' processes.
 #[cfg(target_os = "linux")]
 fn holder(address: &str) -> Option<(String, i32)> {
     use procfs::net::{TcpState, tcp, tcp6};

@@ -1,5 +1,5 @@
-//! Tries what durability rests on, in the data directory itself: sync a file, move it without replacing, sync the
-//! directory. Leaves nothing behind.
+//! A probe of the operations that durability relies on, in the data directory itself: sync a file, rename it without
+//! replacing, sync the directory. Leaves nothing behind.
 
 use std::io;
 use std::path::Path;
@@ -9,12 +9,12 @@ use protocol::seam::{Access, FileSystem};
 const FROM: &str = ".doctor-from";
 const TO: &str = ".doctor-to";
 
-/// A step that did not go as it must.
+/// A failed step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// Which.
+    /// The step's name.
     pub step: &'static str,
-    /// What happened.
+    /// The error.
     pub error: String,
 }
 
@@ -30,7 +30,7 @@ pub fn probe(file_system: &dyn FileSystem, directory: &Path) -> Result<(), Fault
     outcome
 }
 
-/// What an earlier run left, or this one. Missing files are as they should be.
+/// Removes the files of this or an earlier run. Missing files are fine.
 fn clear(file_system: &dyn FileSystem, paths: &[&Path]) {
     for path in paths {
         let _ = file_system.remove_file(path);

@@ -1,4 +1,4 @@
-//! The probe against a file system of names, sound or broken in one way.
+//! Tests of the probe against a fake file system, intact or with one flaw.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use protocol::seam::{DirEntry, File, Space};
 
 use super::*;
 
-/// How it is broken.
+/// A simulated flaw.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Flaw {
     #[default]
@@ -109,7 +109,7 @@ impl FileSystem for Names {
 
 fn step(flaw: Flaw) -> Option<&'static str> {
     let names = Names { flaw, ..Names::default() };
-    // What a run that was killed left behind is no fault.
+    // Leftovers of a killed run are not a fault.
     names.names.lock().unwrap().insert(Path::new("/data").join(TO));
     let outcome = probe(&names, Path::new("/data"));
     assert!(names.names.lock().unwrap().is_empty(), "files left behind");

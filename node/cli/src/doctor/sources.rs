@@ -1,4 +1,4 @@
-//! The check for directories and providers that this site should ask and can't.
+//! The check for directories and providers that this site needs but can't query.
 
 use wire::identity::IdentitySourceResp;
 
@@ -6,7 +6,7 @@ use super::checks::Check;
 use crate::connection::Connection;
 use crate::transport::API;
 
-/// The sources with a problem. An older node has none, and only administrators are told.
+/// Returns the sources with a problem. Empty for an older node, and for non-administrators.
 pub(super) fn look(node: &Connection) -> Vec<IdentitySourceResp> {
     let all: Vec<IdentitySourceResp> = node.get(&format!("{API}/identity/sources")).unwrap_or_default();
     all.into_iter().filter(|source| source.has_problem).collect()

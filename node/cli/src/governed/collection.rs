@@ -8,7 +8,7 @@ use crate::transport::{API, number, project as project_path, segment};
 use services::registry::governed::{GovernedResource, KindAccess, KindSpec, LabelKind};
 use wire::registry::RegistryPingResp;
 
-/// The items of one kind in one place.
+/// The items of one kind in one project, or in the system.
 pub(crate) struct Collection<'a> {
     node: &'a Connection,
     spec: &'static KindSpec,

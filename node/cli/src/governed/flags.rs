@@ -1,4 +1,4 @@
-//! The subcommands and flags of a governed kind, and the JSON that a flag stands for.
+//! The subcommands and flags of a governed kind, and their conversion to JSON.
 
 use std::path::{Path, PathBuf};
 

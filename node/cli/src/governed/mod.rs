@@ -27,7 +27,7 @@ pub(crate) fn kinds(in_project: bool) -> impl Iterator<Item = (&'static KindSpec
     here.filter_map(|spec| Some((*spec, spec.commands.as_ref()?)))
 }
 
-/// Whether the commands of a kind stand below `portolan identity`.
+/// Whether the commands of a kind are subcommands of `portolan identity`.
 pub(crate) fn is_of_identity(spec: &KindSpec) -> bool {
     spec.routes.path.starts_with("/identity/")
 }

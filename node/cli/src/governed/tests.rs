@@ -1,4 +1,4 @@
-//! From command lines to requests.
+//! Tests of the requests that command lines produce.
 
 use super::*;
 use crate::connection::tests::canned;

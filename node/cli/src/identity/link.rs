@@ -122,7 +122,7 @@ impl LinkUsers {
             id,
             &UserLinkReq { source: self.to.clone(), name: self.name.clone(), id: self.id.clone(), password },
         )?;
-        // Whoever moves their own account is logged out by that.
+        // Moving one's own account logs the caller out.
         let identity = node.read::<UserResp>(&user::path(id)).ok().and_then(|user| user.typed.identity);
         let outcome = match identity.filter(|_| !is_local) {
             Some(it) if it.id.is_empty() => {

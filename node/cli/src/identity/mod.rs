@@ -1,4 +1,4 @@
-//! `portolan identity`: directories and providers, their test, and moving people and groups between them.
+//! `portolan identity`: directories and providers, testing them, and moving users and groups between them.
 
 pub(crate) mod link;
 mod test;
@@ -20,7 +20,7 @@ use crate::plain::line;
 use crate::transport::API;
 use crate::typed::{Field, listing, when};
 
-/// How long a command waits for work on all people of a directory.
+/// The timeout for operations on all users of a directory.
 const LONG: Duration = Duration::from_secs(1800);
 
 const COLUMNS: [Field<IdentitySourceResp>; 5] = [

@@ -1,4 +1,4 @@
-//! How the other registry is reached, and who one is there.
+//! The connection and credentials for the source registry.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -37,10 +37,10 @@ pub(super) struct Access {
 }
 
 impl Access {
-    /// Name and password, when a name was given.
+    /// Returns the credentials, if a user name was given.
     ///
     /// # Errors
-    /// [`Failure`]: there is no password.
+    /// [`Failure`] if no password is available.
     pub(super) fn login(&self) -> Result<Option<Login>, Failure> {
         let Some(name) = &self.login else { return Ok(None) };
         let password = secret::given(self.secret_file.as_deref(), name)?;
@@ -53,11 +53,11 @@ impl Access {
         }))
     }
 
-    /// The registry at `url`, as somebody or as nobody. Its own addresses may be reached, for they were named; others in a
-    /// private network only when that was said.
+    /// Creates a client for the registry at `url`, with or without credentials. The registry's own addresses are
+    /// allowed, because the user named it; other private addresses only on request.
     ///
     /// # Errors
-    /// [`Failure`]: there is none of that name, or a password would go out in clear text.
+    /// [`Failure`] if there is no such registry, or a password would be sent in clear text.
     pub(super) fn upstream(
         &self,
         url: &str,
@@ -98,7 +98,7 @@ impl Access {
                 let secret = proxy::UpstreamSecret::new(password.reveal());
                 UpstreamCredentials::Fixed(proxy::Login::Password { name: user.clone(), secret })
             }
-            // It is whoever calls who named the registry.
+            // The caller chose the registry.
             None => docker().filter(|_| private).map_or(UpstreamCredentials::Anonymous, UpstreamCredentials::File),
         };
         terms.given_for = Some(terms.origin.clone());
@@ -114,18 +114,18 @@ impl Access {
     }
 }
 
-/// What is known of the registry at an address.
+/// Returns the known settings for the registry at an address.
 fn terms(url: &str) -> Result<UpstreamTerms, Failure> {
     let wrong = |error: String| Failure::new(Code::Usage, format!("{url:?}: {error}")).next("https://HOST[:PORT]");
     let origin: RemoteOrigin = url.parse().map_err(|error: proxy::RemoteOriginError| wrong(error.to_string()))?;
     let known = RegistryVendor::of_host(origin.host());
-    // Docker Hub's images are called after a host that is no registry.
+    // Docker Hub's image names use a host that is not a registry.
     let elsewhere = known.is_some_and(|known| known.namespace() == Some(origin.host()) && origin.is_secure());
     let terms = known.unwrap_or(RegistryVendor::Registry).terms(if elsewhere { None } else { Some(origin) });
     terms.map_err(|error| wrong(error.to_string()))
 }
 
-/// Where Docker keeps logins, if it does.
+/// Returns the path of Docker's credentials file, if it exists.
 fn docker() -> Option<PathBuf> {
     let folder = std::env::var_os("DOCKER_CONFIG").map(PathBuf::from);
     let folder = folder.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".docker")));

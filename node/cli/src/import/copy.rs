@@ -1,8 +1,8 @@
-//! Copies repositories: what a manifest names goes before it, what refers to it too, and its tags come last. So a tag here
-//! always names something whole, and an import that was broken off is gone on with by doing it again.
+//! Copies repositories. A manifest's children and referrers are copied before its tags are set, so a tag always points
+//! to complete content, and rerunning an interrupted import resumes it.
 //!
-//! Everything happens in one thread, many things at once. [`Copier`] owns the outcome; the work on one repository is a [`Shelf`]
-//! and ends with it.
+//! All work runs concurrently on one thread. [`Copier`] owns the result; a [`Shelf`] holds the state of one repository
+//! while it is copied.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -27,13 +27,13 @@ use crate::terminal::Terminal;
 use crate::words::{self, bytes as size};
 use services::proxy::{RemoteName, SourceTime};
 
-/// Bytes of a blob that are sent with one request. Twice as many are held for each blob on its way.
+/// The bytes of a blob sent per request. Twice as many are buffered for each blob in flight.
 const CHUNK: usize = 4 * 1024 * 1024;
-/// How deep indexes within indexes, and signatures of signatures, are followed.
+/// The maximum depth to which nested indexes and signatures of signatures are followed.
 const DEEPEST: usize = 16;
-/// Blobs with the same turn wait for each other, so that no blob is sent twice at once.
+/// The number of lock stripes, which keep a blob from being sent twice at once.
 const TURNS: usize = 64;
-/// How often it is said how far a long transfer is.
+/// The interval between progress reports for a long transfer.
 const SAID_EVERY: Duration = Duration::from_secs(10);
 
 /// An import of content.
@@ -42,7 +42,7 @@ pub(super) struct Copier<'a> {
     target: Target<'a>,
     clock: &'a dyn Clock,
     began: Timestamp,
-    /// Images, and blobs, on their way at once.
+    /// The maximum number of images, and of blobs, in flight.
     parallel: usize,
     dry_run: bool,
     transfers: Semaphore,
@@ -50,20 +50,20 @@ pub(super) struct Copier<'a> {
     terminal: RefCell<&'a mut Terminal>,
     job: &'a JobReporter<'a>,
     said: Cell<Duration>,
-    /// What a dry run would send: the second repository with a blob gets it from the first.
+    /// The blobs that a dry run would send. A second repository with the same blob would mount it from the first.
     counted: RefCell<BTreeSet<Digest>>,
     pub(super) tally: RefCell<Tally>,
 }
 
-/// One repository, there and here.
+/// The copy state of one repository.
 pub(super) struct Shelf<'a> {
     pub(super) from: &'a RemoteName,
     pub(super) to: &'a RepositoryName,
-    /// Manifests that are here whole.
+    /// Manifests that are complete at the target.
     manifests: RefCell<BTreeSet<Digest>>,
-    /// Manifests whose referrers were looked for: a source can't lead in a circle.
+    /// Manifests whose referrers were listed, so that the source cannot cause a cycle.
     referred: RefCell<BTreeSet<Digest>>,
-    /// Blobs that are here.
+    /// Blobs that exist at the target.
     blobs: RefCell<BTreeSet<Digest>>,
     pushed: PushTimes,
 }
@@ -81,18 +81,18 @@ impl<'a> Shelf<'a> {
         }
     }
 
-    /// Has the images arrive in the order of these times, and with these times as their age.
+    /// Makes the images arrive in the order of these push times, which also set their age.
     pub(super) fn in_order_of(self, pushed: PushTimes) -> Self {
         Self { pushed, ..self }
     }
 
-    /// Whether a manifest is here whole.
+    /// Whether a manifest is complete at the target.
     pub(super) fn has(&self, digest: &Digest) -> bool {
         self.manifests.borrow().contains(digest)
     }
 }
 
-/// Whether the source has a manifest; then it is here whole.
+/// The copy of a manifest. Yields whether the source has it; if so, it is now complete at the target.
 type Copying<'a> = Pin<Box<dyn Future<Output = Result<bool, Trouble>> + 'a>>;
 
 impl<'a> Copier<'a> {
@@ -134,15 +134,15 @@ impl<'a> Copier<'a> {
         self.job.log(line);
     }
 
-    /// Whether the node takes what this process logs in with.
+    /// Checks that the node accepts this process's credentials.
     pub(super) async fn greet(&self) -> Result<(), Failure> {
         self.target.greet().await
     }
 
-    /// Takes note of what could not be had.
+    /// Records an item that could not be copied.
     ///
     /// # Errors
-    /// [`Failure`], when there is no use in going on.
+    /// [`Failure`] if the import cannot continue.
     pub(super) fn missed(&self, what: String, trouble: Trouble) -> Result<(), Failure> {
         if let Trouble::One(cause) | Trouble::Damaged(cause) = &trouble {
             self.say(&format!("{what}: {cause}"));
@@ -150,10 +150,10 @@ impl<'a> Copier<'a> {
         self.tally.borrow_mut().missed(what, trouble)
     }
 
-    /// Adds to `roots` what these tags name.
+    /// Resolves these tags and adds them to `roots`.
     ///
     /// # Errors
-    /// [`Failure`], when there is no use in going on.
+    /// [`Failure`] if the import cannot continue.
     pub(super) async fn resolve(&self, shelf: &Shelf<'_>, tags: Vec<Tag>, roots: &mut Roots) -> Result<(), Failure> {
         let roots = RefCell::new(roots);
         each(tags, self.parallel, |tag| {
@@ -173,15 +173,16 @@ impl<'a> Copier<'a> {
         .await
     }
 
-    /// Copies images with all that belongs to them. One that can't be had is noted, and the others come.
+    /// Copies images with all their content. A failed image is recorded and does not stop the others.
     ///
     /// # Errors
-    /// [`Failure`], when there is no use in going on.
+    /// [`Failure`] if the import cannot continue.
     pub(super) async fn images(&self, shelf: &Shelf<'_>, roots: Roots) -> Result<(), Failure> {
         let mut roots: Vec<(Digest, Vec<Tag>)> = roots.into_iter().collect();
         // An image without a time was pushed after the list was read.
         roots.sort_by_key(|(digest, _)| (!shelf.pushed.contains_key(digest), shelf.pushed.get(digest).copied()));
-        // Each is locked from when its image begins until that and all before it have ended. Blobs do not wait for them.
+        // Each lock is held from the start of its image until that image and all earlier ones have ended. Blobs do not
+        // wait for them.
         let places: Vec<Mutex<()>> = roots.iter().map(|_| Mutex::default()).collect();
         let places = places.as_slice();
         each(roots.into_iter().enumerate(), self.parallel, move |(at, (digest, tags))| {
@@ -233,7 +234,7 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    /// Copies a manifest after all that it names, and what refers to it; sets the tags last, once `before` is free.
+    /// Copies a manifest after its children, along with its referrers. Sets the tags last, once `before` is unlocked.
     fn manifest<'s>(
         &'s self,
         shelf: &'s Shelf<'s>,
@@ -250,7 +251,7 @@ impl<'a> Copier<'a> {
                 return Err(Trouble::One(format!("it is nested deeper than {DEEPEST} manifests")));
             }
             let here = self.target.manifest(shelf.to, &Reference::Digest(digest)).await?;
-            // The node has no image without its blobs. Of an index children may be missing.
+            // The node never has an image without its blobs, but an index may lack children.
             let whole = here.as_ref().is_some_and(|(_, kind)| ![OCI_INDEX, DOCKER_LIST].contains(&kind.as_str()));
             let (mut found, mut absent) = (None, 0);
             if !whole || !tags.is_empty() {
@@ -278,7 +279,7 @@ impl<'a> Copier<'a> {
         })
     }
 
-    /// Copies what a manifest names; answers how much of an index the source does not have.
+    /// Copies a manifest's children. Returns how many children of an index the source lacks.
     async fn parts(
         &self,
         shelf: &Shelf<'_>,
@@ -297,7 +298,7 @@ impl<'a> Copier<'a> {
         Ok(absent)
     }
 
-    /// Copies signatures, SBOMs and whatever else refers to a manifest. One that can't be had does not keep the image.
+    /// Copies signatures, SBOMs and other referrers of a manifest. A failed referrer does not block the image.
     async fn referrers(&self, shelf: &Shelf<'_>, digest: &Digest, depth: usize) -> Result<(), Trouble> {
         if !shelf.referred.borrow_mut().insert(*digest) {
             return Ok(());
@@ -358,11 +359,11 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    /// Sends a blob. `false`: the source does not have it, and need not.
+    /// Sends a blob. Returns `false` if the source lacks it and is not required to have it.
     async fn transfer(&self, shelf: &Shelf<'_>, blob: &Descriptor, mut upload: Upload) -> Result<bool, Trouble> {
         let sent = match self.source.blob(shelf.from, &blob.digest, blob.size).await {
             Ok(Some(coming)) => self.send(shelf, blob, coming, &mut upload).await.map(|()| true),
-            // Windows' base layers are had from Microsoft.
+            // Windows base layers are downloaded from Microsoft.
             Ok(None) if blob.media_type.is_non_distributable() => Ok(false),
             Ok(None) => Err(Trouble::One(format!("the source does not have the blob {}", blob.digest))),
             Err(trouble) => Err(trouble),
@@ -386,7 +387,7 @@ impl<'a> Copier<'a> {
         }
         let mut chunk = fill(&mut coming).await?;
         while chunk.len() >= CHUNK {
-            // The next one comes while this one goes.
+            // Read the next chunk while this one is sent.
             let (sent, next) = tokio::join!(self.target.append(upload, &chunk), fill(&mut coming));
             sent?;
             self.count(&chunk);
@@ -408,14 +409,14 @@ impl<'a> Copier<'a> {
     }
 }
 
-/// Returns when the image that holds this place has ended.
+/// Waits until the image that holds this lock has ended.
 async fn wait_for(place: Option<&Mutex<()>>) {
     if let Some(place) = place {
         drop(place.lock().await);
     }
 }
 
-/// A refusal of an index that the source does not have whole, with what helps.
+/// Adds advice to the rejection of an index that is incomplete at the source.
 fn incomplete(trouble: Trouble, absent: usize, to: &RepositoryName) -> Trouble {
     let Trouble::One(cause) = &trouble else { return trouble };
     if absent == 0 {
@@ -440,8 +441,8 @@ async fn fill(coming: &mut Blob<'_>) -> Result<Bytes, Trouble> {
     Ok(chunk.freeze())
 }
 
-/// Works on all items, on so many at once. After an error no more are begun; those under way end, and the first error is what
-/// comes of it.
+/// Runs `work` on all items, at most `most` at once. After an error it starts no more, lets the running ones finish,
+/// and returns the first error.
 async fn each<T, E, F: Future<Output = Result<(), E>>>(
     items: impl IntoIterator<Item = T>,
     most: usize,

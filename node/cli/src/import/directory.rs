@@ -1,4 +1,4 @@
-//! The directory of a Harbor whose people log in by LDAP: its settings, and the links of the new accounts and groups to it.
+//! Import of a Harbor's LDAP directory: its settings, and the links of the new accounts and groups to it.
 
 use serde_json::{Value, json};
 use wire::identity::UserLinkReq;
@@ -11,10 +11,10 @@ use crate::plain::line;
 use crate::transport::{API, raw};
 use crate::{group, user};
 
-/// The source that Harbor's settings stand for here.
+/// The name of the source created from Harbor's settings.
 const SOURCE: &str = "ldap/harbor";
 
-/// What is to be done about the directory.
+/// The import plan for the directory.
 #[derive(Debug, Default)]
 pub(super) struct DirectoryImport {
     /// Whether the other side logs in by LDAP.
@@ -28,7 +28,7 @@ pub(super) struct DirectoryImport {
 }
 
 impl DirectoryImport {
-    /// Looks at both sides, before anything is created. What can't come along is added to `left`.
+    /// Compares both sides before anything is created. Adds anything that cannot be imported to `left`.
     pub(super) fn plan(theirs: &Connection, here: &Connection, left: &mut Vec<String>) -> Result<Self, Failure> {
         let items: Value = theirs.get(&format!("{API}/configurations")).unwrap_or_default();
         if items["auth_mode"]["value"] != "ldap_auth" {
@@ -52,7 +52,7 @@ impl DirectoryImport {
         for one in all.iter().filter(|one| one["group_type"] == 1) {
             let (name, dn) = (raw(one, "/group_name"), raw(one, "/ldap_group_dn"));
             let has_name = |other: &&Value| other["group_name"] == name;
-            // Memberships come over by name, so a shared name would give this group the roles of another.
+            // Memberships are imported by name, so a shared name would give this group the roles of another.
             let why = match known.iter().find(has_name) {
                 Some(other) if other["source"] == SOURCE && raw(other, "/ldap_group_dn").eq_ignore_ascii_case(&dn) => {
                     continue;
@@ -85,7 +85,7 @@ impl DirectoryImport {
                 Ok(()) | Err(_) => {}
             }
         }
-        // Another Portolan says which accounts are the directory's. In Harbor all are, but the first.
+        // Another Portolan reports which accounts belong to the directory. In Harbor all do, except the first.
         let is_portolan = theirs.get::<Value>(&format!("{API}/identity/sources")).is_ok();
         let all = if is_portolan { theirs.list(&format!("{API}/users")).unwrap_or_default() } else { Vec::new() };
         for name in std::mem::take(&mut taken.accounts) {
@@ -108,7 +108,7 @@ impl DirectoryImport {
         }
     }
 
-    /// What is to be done, for people.
+    /// Formats the plan as text.
     pub(super) fn text(&self) -> String {
         let created =
             self.settings.iter().map(|it| format!("create  directory {SOURCE}: {}\n", line(&raw(it, "/ldap_url"))));
@@ -117,7 +117,7 @@ impl DirectoryImport {
         created.chain(linked).collect()
     }
 
-    /// The same for programs.
+    /// Formats the plan as JSON.
     pub(super) fn data(&self) -> Value {
         json!({ "created": self.settings.is_some(), "linked_accounts": self.linked })
     }

@@ -1,5 +1,5 @@
-//! `portolan import harbor`: first what governs it, then its content, so that each image comes into a project that is as it
-//! was.
+//! `portolan import harbor`: imports governance first and then content, so that each image arrives in a project with
+//! its original settings.
 
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -108,7 +108,7 @@ impl FromHarbor {
             self.keep_secrets(session, &mut taken);
             directory.carry_out(&theirs, node, &mut taken);
         }
-        // From here on nothing returns early: nobody can ask for the secrets again.
+        // No early return from here on, because the secrets cannot be retrieved again.
         let (tally, ended) = match made {
             Err(failure) => (Tally::default(), Err(failure.next(AGAIN))),
             Ok(()) if self.no_content => (Tally::default(), Ok(())),
@@ -149,19 +149,19 @@ impl FromHarbor {
     }
 
     fn connection(&self, session: &Session<'_>, login: &Login) -> Result<Connection, Failure> {
-        // What the other flags say is about the node here.
+        // The other flags apply to the target node.
         let global = Global { allow_plain: session.global.allow_plain, ..Global::default() };
         Connection::logged_in(self.url.trim_end_matches('/'), &global, login)
     }
 
-    /// A refusal from there has other remedies than one from the node.
+    /// Adjusts the advice for a failure that may come from the source instead of the node.
     fn said_there(&self, theirs: &Connection, failure: Failure) -> Failure {
         if failure.code == Code::Denied {
             let cause = format!("{} or the node here: {}", theirs.name(), failure.cause);
             return Failure::new(Code::Denied, cause)
                 .next("--login NAME of an administrator there, --user NAME of one here");
         }
-        // Only who has no such page at all answers without a word about it.
+        // Only a server without this API answers 404 with no error message.
         if failure.code == Code::NotFound && failure.cause.starts_with("the node answered") {
             let cause = format!("{} is not a Harbor", theirs.name());
             return Failure::new(Code::NotFound, cause).next("portolan import registry URL");
@@ -170,7 +170,7 @@ impl FromHarbor {
         if failure.code == Code::Tls { failure.next(next) } else { failure }
     }
 
-    /// Writes the secrets to where they were asked for. When that fails, they are still there to be shown.
+    /// Writes the secrets to the requested file. If that fails, they are kept to be shown instead.
     fn keep_secrets(&self, session: &mut Session<'_>, taken: &mut Taken) {
         let Some(path) = self.secrets.as_deref().filter(|_| !taken.robots.is_empty()) else { return };
         match write(path, taken) {
@@ -181,7 +181,7 @@ impl FromHarbor {
         }
     }
 
-    /// All images of the projects.
+    /// Copies all images of the projects.
     fn content(
         &self,
         session: &mut Session<'_>,
@@ -202,7 +202,7 @@ impl FromHarbor {
     }
 }
 
-/// All images of one project.
+/// Copies all images of one project.
 fn copy_project(theirs: &Connection, copy: &Copier<'_>, registry: Registry<'_>, project: &str) -> Result<(), Failure> {
     let repositories: Vec<Listed> = match theirs.list_of(&format!("{}/repositories", transport::project(project))) {
         Ok(repositories) => repositories,
@@ -213,7 +213,7 @@ fn copy_project(theirs: &Connection, copy: &Copier<'_>, registry: Registry<'_>, 
             copy.missed(name, Trouble::One("not a valid repository name".into()))?;
             continue;
         };
-        // What has no tag is pulled by its digest, and only this list has it.
+        // Untagged images are pulled by digest, and only this list has them.
         let listed =
             transport::repository(&name).and_then(|path| theirs.list_of::<Artifact>(&format!("{path}/artifacts")));
         let artifacts = match listed {
@@ -242,13 +242,13 @@ impl Artifact {
     }
 }
 
-/// A failure of the other side's interface, as far as it reaches.
+/// Classifies a failure of the source's API as fatal or as affecting one item.
 fn one(failure: Failure) -> Trouble {
     let gone = matches!(failure.code, Code::Unreachable | Code::Late | Code::Tls);
     if gone { Trouble::All(failure.next(AGAIN)) } else { Trouble::One(failure.cause) }
 }
 
-/// What was made, for people.
+/// Formats the created items as text.
 fn told(taken: &Taken) -> String {
     let mut out: String = taken
         .failed
@@ -265,7 +265,7 @@ fn told(taken: &Taken) -> String {
     out
 }
 
-/// Keeps secrets in a file of their own: `NAME:SECRET`, a line each.
+/// Writes the secrets to a new file, one `NAME:SECRET` per line.
 fn write(path: &Path, taken: &Taken) -> Result<(), Failure> {
     let lines: String = taken.robots.iter().map(|(name, secret)| format!("{name}:{}\n", secret.reveal())).collect();
     let made = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);

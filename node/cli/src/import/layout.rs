@@ -1,5 +1,5 @@
-//! An OCI image layout as a source: a directory, or a tar of one (`skopeo copy … oci:`, `oci-archive:`, `docker save` since Docker 25). Holds
-//! the archive open, and knows where in it each file lies; of the files themselves it keeps nothing.
+//! An OCI image layout as an import source: a directory, or a tar of one (`skopeo copy … oci:`, `oci-archive:`, `docker
+//! save` since Docker 25). Holds the archive open and indexes the position of each file; it caches no content.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,17 +17,17 @@ use super::tally::Trouble;
 use crate::connection::unreadable;
 use crate::failure::{Code, Failure};
 
-/// Where a layout lists its images.
+/// The file in which a layout lists its images.
 const INDEX: &str = "index.json";
-/// What `docker save` wrote before it wrote layouts.
+/// The index that `docker save` wrote before it used layouts.
 const OLD_INDEX: &str = "manifest.json";
 /// The name of an image in its layout (image-spec, "Pre-Defined Annotation Keys").
 const REF_NAME: &str = "org.opencontainers.image.ref.name";
-/// Its whole name, as containerd and Docker say it.
+/// The annotation with an image's full name, used by containerd and Docker.
 const IMAGE_NAME: &str = "io.containerd.image.name";
-/// Most files of an archive.
+/// The maximum number of files in an archive.
 const MOST_FILES: usize = 1_000_000;
-/// How archives begin that are packed.
+/// The magic bytes of compressed archives.
 const PACKED: [(&[u8], &str); 3] =
     [(&[0x1f, 0x8b], "gunzip"), (&[0x28, 0xb5, 0x2f, 0xfd], "unzstd"), (b"BZh", "bunzip2")];
 /// Bytes read at a time.
@@ -46,7 +46,7 @@ enum Files {
     Archive { file: File, parts: BTreeMap<String, Part> },
 }
 
-/// Where a file lies in an archive.
+/// The position of a file in an archive.
 #[derive(Clone, Copy, Debug)]
 struct Part {
     at: u64,
@@ -58,7 +58,7 @@ struct Part {
 pub(super) struct Listed {
     /// Its manifest, or index.
     pub(super) digest: Digest,
-    /// What it is called: a tag, or a whole name.
+    /// Its tag or full name.
     pub(super) name: Option<String>,
 }
 
@@ -66,7 +66,7 @@ impl Layout {
     /// Opens a directory or an archive.
     ///
     /// # Errors
-    /// [`Failure`]: it is no layout.
+    /// [`Failure`] if it is not a layout.
     pub(super) fn open(path: &Path) -> Result<Self, Failure> {
         let shown = path.display().to_string();
         let broken = |error: io::Error| unreadable(path, &error);
@@ -89,10 +89,10 @@ impl Layout {
         Ok(Self { shown, files })
     }
 
-    /// The images it lists.
+    /// Returns the listed images.
     ///
     /// # Errors
-    /// [`Failure`]: there is no list.
+    /// [`Failure`] if there is no index.
     pub(super) fn images(&self) -> Result<Vec<Listed>, Failure> {
         let broken = |error: io::Error| unreadable(Path::new(&self.shown), &error);
         let Some(index) = self.small(INDEX).map_err(broken)? else {
@@ -117,7 +117,7 @@ impl Layout {
         if found != *digest {
             return Err(Trouble::Damaged(format!("the file of {digest} has the digest {found}")));
         }
-        // An old one may not say what it is; an index names its children, an image its layers.
+        // An old manifest may lack its media type; an index lists children, and an image lists layers.
         let kind = |body: &[u8]| {
             let named = [None, Some(OCI_INDEX), Some(protocol::media_type::OCI_MANIFEST)];
             let mut tried =
@@ -158,7 +158,7 @@ impl Layout {
         }
     }
 
-    /// A file that has to fit into memory.
+    /// Reads a file that must fit into memory.
     fn small(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         let Some(mut reading) = self.open_file(name)? else { return Ok(None) };
         if reading.size > MAX_BYTES as u64 {
@@ -181,7 +181,7 @@ fn listed(descriptor: &Descriptor) -> Listed {
     Listed { digest: descriptor.digest, name: name.cloned() }
 }
 
-/// Where the files of a layout lie in an archive.
+/// Indexes the files of a layout in an archive.
 fn parts(file: &File) -> io::Result<BTreeMap<String, Part>> {
     let len = file.metadata()?.len();
     let invalid = |text: &str| io::Error::new(io::ErrorKind::InvalidData, text);
@@ -208,7 +208,7 @@ fn parts(file: &File) -> io::Result<BTreeMap<String, Part>> {
     Ok(parts)
 }
 
-/// A file that is read from its start to its end.
+/// A sequential reader of one file.
 #[derive(Debug)]
 pub(super) struct Reading<'a> {
     file: Handle<'a>,
@@ -229,7 +229,7 @@ impl Reading<'_> {
         self.size
     }
 
-    /// The next bytes; `None` at the end. Waits for the disk: nobody else is served by this process.
+    /// Reads the next bytes; `None` at the end. Blocks on the disk, as this process serves no other clients.
     pub(super) fn next(&mut self) -> Result<Option<Bytes>, Trouble> {
         self.piece().map_err(|error| Trouble::One(format!("the layout can't be read: {error}")))
     }

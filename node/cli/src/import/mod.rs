@@ -1,6 +1,6 @@
-//! `portolan import`: the content of another registry, of an image layout, or all of a Harbor, brought to a node.
+//! `portolan import`: copies another registry's content, an image layout, or a whole Harbor to a node.
 //!
-//! It runs in this process, which reads there and pushes here: [`copy`] from a [`source`] to a [`target`]. Why:
+//! It runs in this process: [`copy`] reads from a [`source`] and pushes to a [`target`]. For the reasons, see
 //! `docs/why/import.md`.
 
 mod access;
@@ -111,7 +111,7 @@ impl FromLayout {
         let ended = copy.run(async {
             copy.greet().await?;
             for (to, roots) in places {
-                // Layouts have no repositories: a name here is one anywhere.
+                // Layouts have no repositories, so any source name works.
                 let from = to.as_str().parse().map_err(|error| Failure::new(Code::Usage, format!("{to}: {error}")))?;
                 copy.tally.borrow_mut().repositories += 1;
                 copy.images(&Shelf::new(&from, &to), roots).await?;
@@ -124,7 +124,7 @@ impl FromLayout {
     }
 }
 
-/// Says what was done, also when it was broken off.
+/// Prints the result, also after an interruption.
 fn finish(session: &mut Session<'_>, tally: &Tally, ended: Result<(), Failure>) -> Result<Exit, Failure> {
     session.terminal.answer(&tally.text(), tally)?;
     ended.map(|()| tally.exit())

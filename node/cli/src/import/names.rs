@@ -1,4 +1,4 @@
-//! What is imported, and what it is called here: patterns and names. Pure.
+//! Selection of the content to import, and its names at the target. Pure.
 
 use std::collections::BTreeMap;
 
@@ -25,10 +25,10 @@ pub(super) struct Which {
 }
 
 impl Which {
-    /// The repositories, when they are all named and nothing has to be asked.
+    /// Returns the repositories if all are named exactly, so that no listing is needed.
     ///
     /// # Errors
-    /// [`Code::Usage`]: a name is none.
+    /// [`Code::Usage`] if a name is invalid.
     pub(super) fn named(&self) -> Result<Option<Vec<RemoteName>>, Failure> {
         if !self.is_exact() {
             return Ok(None);
@@ -38,22 +38,22 @@ impl Which {
         names.collect::<Result<_, _>>().map(Some)
     }
 
-    /// Whether repositories are named, rather than found.
+    /// Whether repositories are named exactly, without patterns.
     pub(super) fn is_exact(&self) -> bool {
         !self.repository.is_empty() && !self.repository.iter().any(|pattern| pattern.contains('*'))
     }
 
-    /// Whether a repository is meant.
+    /// Whether a repository is selected.
     pub(super) fn has(&self, repository: &RemoteName) -> bool {
         self.repository.is_empty() || self.repository.iter().any(|pattern| matches(pattern, repository.as_str()))
     }
 
-    /// Whether a tag is meant.
+    /// Whether a tag is selected.
     pub(super) fn has_tag(&self, tag: &Tag) -> bool {
         self.tag.is_empty() || self.tag.iter().any(|pattern| matches(pattern, tag.as_str()))
     }
 
-    /// What a repository is called here.
+    /// Returns a repository's name at the target.
     pub(super) fn here(&self, repository: &RemoteName) -> Result<RepositoryName, String> {
         let name = match &self.to {
             Some(to) => format!("{}/{repository}", to.trim_end_matches('/')),
@@ -63,13 +63,13 @@ impl Which {
     }
 }
 
-/// What goes into one repository: manifests, and the tags that name them.
+/// The manifests to import into one repository, with their tags.
 pub(super) type Roots = BTreeMap<Digest, Vec<Tag>>;
 
-/// When images were last pushed at the source. Empty if it does not tell.
+/// The last push time of each image at the source. Empty if the source does not report it.
 pub(super) type PushTimes = BTreeMap<Digest, wire::Time>;
 
-/// Repository and tag of a name as images carry it in a layout: `v1`, `app:v1`, `docker.io/library/app:v1`.
+/// Splits an image name from a layout into repository and tag: `v1`, `app:v1`, `docker.io/library/app:v1`.
 fn parts(name: &str) -> (Option<RepositoryName>, Option<Tag>) {
     if !name.contains(['/', ':', '@']) {
         return (None, name.parse().ok());
@@ -86,10 +86,10 @@ fn parts(name: &str) -> (Option<RepositoryName>, Option<Tag>) {
     (repository.parse().ok(), tag)
 }
 
-/// Where the images of a layout go: all to `to`, or each to where its own name says.
+/// Assigns a layout's images to repositories: all to `to`, or each by its own name.
 ///
 /// # Errors
-/// [`Code::Usage`]: the names do not say it, or say it twice.
+/// [`Code::Usage`] if the names are missing or ambiguous.
 pub(super) fn places(listed: &[Listed], to: Option<&str>) -> Result<BTreeMap<RepositoryName, Roots>, Failure> {
     let usage = |cause: String, next: &str| Failure::new(Code::Usage, cause).next(next);
     let (to, only) = match to {
@@ -109,7 +109,7 @@ pub(super) fn places(listed: &[Listed], to: Option<&str>) -> Result<BTreeMap<Rep
     }
     let named: Vec<_> =
         listed.iter().map(|one| (one.digest, one.name.as_deref().map_or((None, None), parts))).collect();
-    // What refers to an image stands beside it without a name.
+    // Referrers are listed beside their image without a name.
     let mut homes = named.iter().filter_map(|(_, (home, _))| home.as_ref());
     let home = homes.next().filter(|first| homes.all(|other| other == *first));
     let (mut places, mut taken) = (BTreeMap::<RepositoryName, Roots>::new(), BTreeMap::new());
@@ -138,7 +138,7 @@ mod tests {
         Listed { digest: Digest::sha256(&[number]), name: (!name.is_empty()).then(|| name.to_owned()) }
     }
 
-    /// What goes where, as text.
+    /// Formats the assignment as text.
     fn shown(listed: &[Listed], to: Option<&str>) -> Vec<String> {
         let places = places(listed, to).unwrap();
         let images = places.iter().flat_map(|(place, roots)| roots.values().map(move |tags| (place, tags)));

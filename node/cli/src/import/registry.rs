@@ -19,9 +19,9 @@ use crate::exit::Exit;
 use crate::failure::{Code, Failure};
 use services::proxy::RemoteName;
 
-/// Tags asked for at once.
+/// The page size for tags.
 const PAGE: usize = 10_000;
-/// Most tags of a repository.
+/// The maximum number of tags in a repository.
 const MOST_TAGS: usize = 1_000_000;
 
 /// A registry, and what of it.
@@ -70,7 +70,7 @@ impl FromRegistry {
         Ok(())
     }
 
-    /// The repositories the registry lists, as far as they are meant.
+    /// Returns the selected repositories from the registry's catalog.
     async fn listed(&self, copy: &Copier<'_>, registry: Registry<'_>) -> Result<Vec<RemoteName>, Failure> {
         let listed = match registry.patiently(|upstream| upstream.catalog()).await {
             Ok(Some(listed)) => listed,
@@ -92,10 +92,10 @@ impl FromRegistry {
     }
 }
 
-/// Copies one repository: the images of `roots`, those of all tags that are meant, and what cosign says about them.
+/// Copies one repository: the images of `roots`, those of all selected tags, and their cosign artifacts.
 ///
 /// # Errors
-/// [`Failure`], when there is no use in going on.
+/// [`Failure`] if the import cannot continue.
 pub(super) async fn repository(
     copy: &Copier<'_>,
     registry: Registry<'_>,
@@ -107,7 +107,7 @@ pub(super) async fn repository(
     copy.tally.borrow_mut().repositories += 1;
     let all = match tags(registry, from).await {
         Ok(Some(all)) => all,
-        // Some list repositories that nothing is left of.
+        // Some registries list repositories that are now empty.
         Ok(None) if !which.is_exact() => Vec::new(),
         Ok(None) => return copy.missed(to.to_string(), Trouble::One("the source has no such repository".into())),
         Err(trouble) => return copy.missed(to.to_string(), trouble),
@@ -131,13 +131,13 @@ pub(super) async fn repository(
     }
 }
 
-/// What a tag is about that stands for a reference: `sha256-….sig` of cosign, `sha256-…` of the specification.
+/// Returns the subject of a referrer tag: cosign's `sha256-….sig`, or the specification's `sha256-…`.
 fn subject(tag: &Tag) -> Option<Digest> {
     let (algorithm, rest) = tag.as_str().split_once('-')?;
     format!("{algorithm}:{}", rest.split('.').next()?).parse().ok()
 }
 
-/// `None`: there is no such repository.
+/// Lists all tags; `None` if the repository does not exist.
 async fn tags(registry: Registry<'_>, from: &RemoteName) -> Result<Option<Vec<Tag>>, Trouble> {
     let mut all: Vec<Tag> = Vec::new();
     loop {

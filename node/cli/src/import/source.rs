@@ -1,5 +1,5 @@
-//! Where an import takes content from: a registry, or an image layout. What a registry says is a stranger's word:
-//! manifests are held against their digest here, blobs by the node that takes them.
+//! The source of an import: a registry or an image layout. A registry is untrusted: manifests are verified against
+//! their digest here, and blobs by the receiving node.
 
 use std::time::Duration;
 
@@ -17,13 +17,13 @@ use services::proxy::{
     ManifestAnswer, RemoteName, UpstreamBlobStream, UpstreamClient, UpstreamError, UpstreamViolation,
 };
 
-/// How often something is asked for that may be had in a moment, beside the tries of the upstream's client.
+/// The number of attempts after transient errors, in addition to the upstream client's own retries.
 const TRIES: u32 = 5;
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// Nobody sits before an import that waits for longer.
+/// The longest retry delay that a user can be expected to wait for.
 const LONGEST_PAUSE: Duration = Duration::from_secs(180);
 
-/// Where content comes from.
+/// A source of content.
 #[derive(Debug)]
 pub(super) enum Source<'a> {
     /// A registry.
@@ -32,18 +32,18 @@ pub(super) enum Source<'a> {
     Layout(&'a Layout),
 }
 
-/// A registry, and the time to wait for it.
+/// A registry, with the clock for retry delays.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Registry<'a> {
     pub(super) upstream: &'a UpstreamClient,
     pub(super) clock: &'a dyn Clock,
 }
 
-/// A manifest: its exact bytes, and what it is.
+/// A manifest's exact bytes and media type.
 pub(super) type Found = (Bytes, MediaType);
 
 impl<'a> Registry<'a> {
-    /// Whether the registry answers, and takes what this process logs in with.
+    /// Checks that the registry answers and accepts this process's credentials.
     pub(super) async fn greet(self) -> Result<(), Failure> {
         let Err(error) = self.upstream.ping().await else { return Ok(()) };
         Err(match self.judge(&error).await {
@@ -54,7 +54,7 @@ impl<'a> Registry<'a> {
         })
     }
 
-    /// Asks until there is an answer, or no hope of one.
+    /// Retries a request until it succeeds or fails permanently.
     pub(super) async fn patiently<T, F: Future<Output = Result<T, UpstreamError>>>(
         self,
         mut ask: impl FnMut(&'a UpstreamClient) -> F,
@@ -69,7 +69,7 @@ impl<'a> Registry<'a> {
         }
     }
 
-    /// Waits for another try, when there should be one.
+    /// Waits before a retry, or fails if there should be none.
     async fn pause(self, error: &UpstreamError, tries: u32) -> Result<(), Trouble> {
         let pause = error.retry_after().unwrap_or(FIRST_PAUSE * (1 << (tries - 1).min(10)));
         if !error.is_passing() || tries >= TRIES || pause > LONGEST_PAUSE {
@@ -79,7 +79,7 @@ impl<'a> Registry<'a> {
         Ok(())
     }
 
-    /// How far an error reaches.
+    /// Classifies an error as fatal or as affecting one item.
     async fn judge(self, error: &UpstreamError) -> Trouble {
         let cause = chain(error);
         let end = |code, next: String| Trouble::All(Failure::new(code, cause.clone()).next(next));
@@ -105,7 +105,7 @@ impl<'a> Registry<'a> {
             | UpstreamError::Broken { .. }
             | UpstreamError::Failing { .. }
             | UpstreamError::Resting { .. } => {
-                // Some registries fail over one damaged image and are well otherwise.
+                // Some registries fail on one damaged image but otherwise work.
                 if self.upstream.ping().await.is_ok() {
                     Trouble::One(cause)
                 } else {
@@ -117,7 +117,7 @@ impl<'a> Registry<'a> {
 }
 
 impl Source<'_> {
-    /// What a tag names.
+    /// Resolves a tag to a digest.
     pub(super) async fn resolve(&self, from: &RemoteName, tag: &Tag) -> Result<Option<Digest>, Trouble> {
         match self {
             Self::Registry(registry) => {
@@ -145,7 +145,7 @@ impl Source<'_> {
         }
     }
 
-    /// What refers to a manifest: signatures, SBOMs. A layout lists them beside the images.
+    /// Lists a manifest's referrers, such as signatures and SBOMs. A layout lists them beside the images instead.
     pub(super) async fn referrers(&self, from: &RemoteName, digest: &Digest) -> Result<Vec<Digest>, Trouble> {
         match self {
             Self::Registry(registry) => {
@@ -156,7 +156,7 @@ impl Source<'_> {
         }
     }
 
-    /// The bytes of a blob, as they come; its length is the manifest's word.
+    /// Opens a blob for streaming. `size` is the length that the manifest declares.
     pub(super) async fn blob<'b>(
         &'b self,
         from: &'b RemoteName,
@@ -176,7 +176,7 @@ impl Source<'_> {
     }
 }
 
-/// A blob on its way.
+/// A blob being read.
 pub(super) enum Blob<'a> {
     /// From a registry.
     Coming(Box<Coming<'a>>),
@@ -184,19 +184,19 @@ pub(super) enum Blob<'a> {
     Lying(Reading<'a>),
 }
 
-/// A blob on its way from a registry, which may break off and be gone on with.
+/// A resumable blob download from a registry.
 pub(super) struct Coming<'a> {
     registry: Registry<'a>,
     from: &'a RemoteName,
     digest: &'a Digest,
     incoming: UpstreamBlobStream,
     at: u64,
-    /// What came beyond where the last connection broke off.
+    /// Data received beyond the point where the last connection broke.
     rest: Option<Bytes>,
 }
 
 impl Blob<'_> {
-    /// Its length, as the source says it.
+    /// Its length, as the source reports it.
     pub(super) const fn size(&self) -> u64 {
         match self {
             Self::Coming(coming) => coming.incoming.size(),
@@ -234,7 +234,7 @@ impl Coming<'_> {
         }
     }
 
-    /// Asks for the rest, or for all again where a registry gives no parts.
+    /// Requests the rest, or the whole blob again if the registry does not support ranges.
     async fn go_on(&mut self) -> Result<(), Trouble> {
         let (from, digest, at, size) = (self.from, self.digest, self.at, self.incoming.size());
         let again = self.registry.patiently(|upstream| upstream.blob(from, digest, Some(size), at)).await?;

@@ -1,4 +1,4 @@
-//! The retention policies and immutability rules of a Harbor's projects. What a project has here already stays.
+//! Import of the retention policies and immutability rules of a Harbor's projects. A project's existing rules stay.
 
 use serde_json::{Value, json};
 
@@ -7,12 +7,12 @@ use crate::failure::{Code, Failure};
 use crate::plain::line;
 use crate::transport::{self, API, number, raw, segment};
 
-/// What the import did with the rules.
+/// The result of importing the rules.
 #[derive(Debug, Default)]
 pub(super) struct ImportedTagRules {
     /// A line for each project whose rules were copied, or would be, and for each that hides them.
     pub(super) notes: Vec<String>,
-    /// What was not copied, and why.
+    /// The rules that were not copied, with the errors.
     pub(super) failed: Vec<(String, Failure)>,
 }
 
@@ -68,8 +68,8 @@ impl ProjectRules<'_> {
         format!("{rules} {}", if self.dry_run { "to copy" } else { "copied" })
     }
 
-    /// The schedule stays off. Imported images are pushed today and have never been pulled, so the rules would judge them
-    /// differently than Harbor did.
+    /// Copies the retention policy with its schedule off. Imported images are pushed today and have never been pulled,
+    /// so the rules would evaluate them differently than Harbor did.
     fn retention(&self, name: &str) -> Result<Option<String>, Failure> {
         let id = raw(&self.theirs.get::<Value>(&self.path)?, "/metadata/retention_id");
         if id.is_empty() {

@@ -1,5 +1,4 @@
-//! What an import did, or would do: counts, and what could not be had. [`Trouble`] says how far something that went wrong
-//! reaches.
+//! The result of an import or a dry run: counts and failures. [`Trouble`] classifies a failure by its extent.
 
 use std::fmt::Write;
 
@@ -10,48 +9,48 @@ use crate::failure::Failure;
 use crate::plain::line;
 use crate::words::{self, bytes};
 
-/// Most that is told of what could not be had; the rest is counted.
+/// The maximum number of listed failures; the rest are only counted.
 const MOST_TOLD: usize = 1000;
 
-/// Why something did not come.
+/// The reason an item was not imported.
 #[derive(Clone, Debug)]
 pub(super) enum Trouble {
-    /// This alone can't be had, or is not taken here.
+    /// Only this item is unavailable, or was rejected by the node.
     One(String),
-    /// The source gives other bytes than their digest says.
+    /// The source's data does not match its digest.
     Damaged(String),
-    /// There is no use in going on: the source is gone, or the node.
+    /// The import cannot continue: the source or the node is gone.
     All(Failure),
 }
 
-/// What was done with things of one kind.
+/// The counts for one kind of item.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Count {
-    /// Sent to the node; in a dry run: would be.
+    /// Sent to the node, or would be in a dry run.
     pub(super) sent: u64,
     /// Linked from another repository of the node, without sending it.
     pub(super) linked: u64,
-    /// Were there already.
+    /// Already present.
     pub(super) here: u64,
 }
 
-/// Something that could not be had, and why.
+/// An item that could not be imported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Missed {
-    /// What.
+    /// The item.
     pub(super) what: String,
-    /// Why.
+    /// The reason.
     pub(super) cause: String,
 }
 
 /// The outcome.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Tally {
-    /// Whether nothing was done, only looked at.
+    /// Whether this was a dry run.
     pub(super) dry_run: bool,
-    /// Repositories that were looked at.
+    /// The number of repositories examined.
     pub(super) repositories: u64,
-    /// Images that are here whole now.
+    /// The number of images that are now complete at the target.
     pub(super) images: u64,
     /// Tags.
     pub(super) tags: Count,
@@ -61,19 +60,19 @@ pub(super) struct Tally {
     pub(super) blobs: Count,
     /// Bytes of the blobs that were sent.
     pub(super) bytes: u64,
-    /// How much could not be had.
+    /// The number of failed items.
     pub(super) failed: u64,
-    /// The first thousand of it.
+    /// The first thousand failures.
     pub(super) failures: Vec<Missed>,
     #[serde(skip)]
     pub(super) damaged: bool,
 }
 
 impl Tally {
-    /// Takes note of what could not be had.
+    /// Records an item that could not be imported.
     ///
     /// # Errors
-    /// [`Failure`], when there is no use in going on.
+    /// [`Failure`] if the import cannot continue.
     pub(super) fn missed(&mut self, what: String, trouble: Trouble) -> Result<(), Failure> {
         let cause = match trouble {
             Trouble::All(failure) => return Err(failure),
@@ -90,7 +89,7 @@ impl Tally {
         Ok(())
     }
 
-    /// How the process ends.
+    /// The exit code.
     pub(super) const fn exit(&self) -> Exit {
         match (self.damaged, self.failed) {
             (true, _) => Exit::VerificationFailed,
@@ -99,7 +98,7 @@ impl Tally {
         }
     }
 
-    /// For people.
+    /// Formats the result as text.
     pub(super) fn text(&self) -> String {
         let sent = if self.dry_run { "to send" } else { "sent" };
         let mut out = format!(

@@ -1,5 +1,5 @@
-//! The node that content is imported to, by the API every client pushes with: so whatever it checks of a push, it checks
-//! here, under the rights of whoever imports. Owns nothing.
+//! The target node of an import. It uses the ordinary push API, so all push checks apply, with the importing user's
+//! rights.
 
 use std::time::Duration;
 
@@ -14,15 +14,15 @@ use super::tally::Trouble;
 use crate::connection::{Answer, Connection};
 use crate::failure::{Code, Failure};
 
-/// For one request: the end of a large blob is on the disk before it is answered.
+/// The timeout for one request. It is long because a large blob reaches the disk before the response.
 const PATIENCE: Duration = Duration::from_secs(900);
-/// How often something is tried that may work in a moment, the first pause, and the longest.
+/// The number of attempts after transient errors, the first pause, and the longest.
 const TRIES: u32 = 6;
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// Tags set by one request: its line has an end.
+/// The number of tags set per request, as the request line has a length limit.
 const TAGS: usize = 20;
-/// What to do when it could not be done to the end.
+/// The advice after an interrupted import.
 pub(super) const AGAIN: &str = "the same command again: it goes on where this one stopped";
 
 /// The node.
@@ -32,16 +32,16 @@ pub(super) struct Target<'a> {
     pub(super) clock: &'a dyn Clock,
 }
 
-/// How a blob comes in.
+/// The result of starting a blob upload.
 #[derive(Debug)]
 pub(super) enum Begun {
-    /// It is: another repository had it.
+    /// The blob was mounted from another repository.
     Linked,
-    /// It has to be sent.
+    /// The blob must be uploaded.
     Upload(Upload),
 }
 
-/// A blob on its way in.
+/// An upload in progress.
 #[derive(Debug)]
 pub(super) struct Upload {
     location: String,
@@ -49,7 +49,7 @@ pub(super) struct Upload {
 }
 
 impl Target<'_> {
-    /// Whether the node takes what this process logs in with.
+    /// Checks that the node accepts this process's credentials.
     pub(super) async fn greet(&self) -> Result<(), Failure> {
         let answer = self.node.exchange(Request::get("/v2/"), Bytes::new(), PATIENCE).await?;
         if answer.status() == StatusCode::OK { Ok(()) } else { Err(self.refusal(&answer)) }
@@ -59,7 +59,7 @@ impl Target<'_> {
         self.node.refusal(&Answer { status: answer.status(), body: answer.body().clone() })
     }
 
-    /// A refusal that is about one thing.
+    /// Converts a rejection that affects only one item.
     fn refused(&self, answer: &Response<Bytes>) -> Trouble {
         let cause = self.refusal(answer).cause;
         if cause.contains("(DIGEST_INVALID)") {
@@ -68,7 +68,7 @@ impl Target<'_> {
         Trouble::One(cause)
     }
 
-    /// One request, until there is an answer to it.
+    /// Sends a request, retrying until there is a response.
     async fn ask(
         &self,
         method: Method,
@@ -102,7 +102,7 @@ impl Target<'_> {
 
     async fn head(&self, path: &str) -> Result<Option<Response<Bytes>>, Trouble> {
         let answer = self.ask(Method::HEAD, path, &HeaderMap::new(), &Bytes::new()).await?;
-        // Where somebody may not push, the push is what says so.
+        // If the caller may not push, the push itself reports that.
         Ok((answer.status() == StatusCode::OK).then_some(answer))
     }
 
@@ -111,7 +111,7 @@ impl Target<'_> {
         Ok(self.head(&format!("/v2/{repository}/blobs/{digest}")).await?.is_some())
     }
 
-    /// What a reference names in a repository, and what that is.
+    /// Returns the digest and media type that a reference resolves to in a repository.
     pub(super) async fn manifest(
         &self,
         repository: &RepositoryName,
@@ -125,7 +125,7 @@ impl Target<'_> {
         Ok(digest.zip(media_type))
     }
 
-    /// Brings a blob in from another repository of the node, or begins to take it.
+    /// Mounts a blob from another repository of the node, or starts an upload.
     pub(super) async fn begin(&self, repository: &RepositoryName, digest: &Digest) -> Result<Begun, Trouble> {
         let path = format!("/v2/{repository}/blobs/uploads/?mount={digest}");
         let answer = self.ask(Method::POST, &path, &HeaderMap::new(), &Bytes::new()).await?;
@@ -144,7 +144,7 @@ impl Target<'_> {
             format!("{}-{}", upload.at, end.saturating_sub(1)).parse().ok().map(|range| (CONTENT_RANGE, range)),
         );
         let answer = self.ask(Method::PATCH, &upload.location, &headers, bytes).await?;
-        // It came, and the answer was lost: then it was sent again, and is not wanted twice.
+        // The chunk arrived but the response was lost, so the node rejects the retry as a duplicate.
         let twice = || text(&answer, RANGE.as_str()) == Some(format!("0-{}", end.saturating_sub(1)).as_str());
         match answer.status() {
             StatusCode::ACCEPTED => upload.location = location(&answer)?,
@@ -155,7 +155,7 @@ impl Target<'_> {
         Ok(())
     }
 
-    /// Sends the last bytes of a blob; the node holds all of them against the digest.
+    /// Sends the last bytes of a blob; the node verifies the whole against the digest.
     pub(super) async fn finish(
         &self,
         repository: &RepositoryName,
@@ -168,18 +168,18 @@ impl Target<'_> {
         let answer = self.ask(Method::PUT, &path, &octets(), bytes).await?;
         match answer.status() {
             StatusCode::CREATED => Ok(()),
-            // It ended, and the answer was lost.
+            // The upload finished, but the response was lost.
             StatusCode::NOT_FOUND if self.has(repository, digest).await? => Ok(()),
             _ => Err(self.refused(&answer)),
         }
     }
 
-    /// Gives up what can't be sent to its end. What is left behind when even that fails has an end of its own.
+    /// Cancels an upload. If that fails too, the upload expires by itself.
     pub(super) async fn cancel(&self, upload: &Upload) {
         let _ = self.node.exchange(Request::delete(&upload.location), Bytes::new(), PATIENCE).await;
     }
 
-    /// Brings a manifest in, under its digest and these tags.
+    /// Pushes a manifest under its digest and these tags.
     pub(super) async fn publish(
         &self,
         repository: &RepositoryName,
@@ -220,7 +220,7 @@ fn retry_after(answer: &Response<Bytes>) -> Option<Duration> {
     text(answer, RETRY_AFTER.as_str())?.trim().parse().ok().map(Duration::from_secs)
 }
 
-/// Where to go on: the path alone, for the node is where it is.
+/// Returns the upload location. Only the path is used, because the node's address is known.
 fn location(answer: &Response<Bytes>) -> Result<String, Trouble> {
     let uri: Option<http::Uri> = text(answer, LOCATION.as_str()).and_then(|text| text.parse().ok());
     let path = uri.and_then(|uri| uri.path_and_query().map(|path| path.as_str().to_owned()));

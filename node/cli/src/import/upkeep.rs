@@ -1,4 +1,4 @@
-//! The schedules and the banner of a Harbor. Each is taken over unless an administrator has set it here.
+//! Import of a Harbor's schedules and banner. Each is imported unless an administrator has set it here.
 
 use serde_json::{Value, json};
 use wire::jobs::JobSchedule;
@@ -24,7 +24,7 @@ struct Setting {
     body: Value,
 }
 
-/// What is to be set.
+/// The settings to apply.
 #[derive(Debug, Default)]
 pub(super) struct UpkeepImport(Vec<Setting>);
 
@@ -72,7 +72,7 @@ fn banner(theirs: &Connection, here: &Connection) -> Result<Option<Setting>, Fai
 }
 
 impl UpkeepImport {
-    /// Looks at both, and changes neither. What can't be read is noted in `takeover`.
+    /// Compares both sides without changing either. Anything unreadable is recorded in `takeover`.
     pub(super) fn plan(theirs: &Connection, here: &Connection, takeover: &mut Takeover) -> Self {
         let schedules = SCHEDULES.map(|one| (format!("the schedule of {}", one.0), schedule(theirs, here, one)));
         let mut settings = Vec::new();
@@ -86,7 +86,7 @@ impl UpkeepImport {
         Self(settings)
     }
 
-    /// Sets it. A failure does not keep the rest.
+    /// Applies the settings. A failure does not stop the rest.
     pub(super) fn carry_out(&self, here: &Connection, taken: &mut Taken) {
         for Setting { what, path, body } in &self.0 {
             if let Err(failure) = here.put(&format!("{API}{path}"), body) {

@@ -1,4 +1,5 @@
-//! The webhooks of a Harbor. They are created after the images are copied, so that their receivers hear nothing of the import.
+//! Import of a Harbor's webhooks. They are created after the images are copied, so that the import triggers none of
+//! them.
 
 use serde_json::{Value, json};
 use services::registry::governed::{GovernedResource, WebhookKind};
@@ -14,7 +15,7 @@ use crate::transport::raw;
 pub(super) struct MissingWebhooks(Vec<(String, String, Value)>);
 
 impl MissingWebhooks {
-    /// Looks at both sides. What can't come along is added to `left`.
+    /// Compares both sides. Adds anything that cannot be imported to `left`.
     pub(super) fn find(
         (theirs, here): (&Connection, &Connection),
         projects: &[String],
@@ -58,7 +59,7 @@ impl MissingWebhooks {
         }
     }
 
-    /// What is to be created, for people.
+    /// Formats the plan as text.
     pub(super) fn text(&self) -> String {
         self.0
             .iter()
@@ -66,7 +67,7 @@ impl MissingWebhooks {
             .collect()
     }
 
-    /// The same for programs.
+    /// Formats the plan as JSON.
     pub(super) fn data(&self) -> Value {
         self.0.iter().map(|(project, name, _)| json!({ "project": project, "name": name })).collect()
     }

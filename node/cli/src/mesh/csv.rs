@@ -1,4 +1,4 @@
-//! Sites to invite, from a file: a table as spreadsheets write it, with commas, semicolons or tabs between the cells.
+//! Parses the sites to invite from a spreadsheet export, delimited by commas, semicolons or tabs.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,22 +10,22 @@ use crate::connection::unreadable;
 use crate::failure::{Code, Failure};
 use ground::config::text;
 
-/// Most bytes of the file: some thousand sites.
+/// The maximum file size in bytes, enough for a few thousand sites.
 const MOST: u64 = 1 << 20;
 
-/// Columns that say something here; others are whoever's who made the table.
+/// The recognized columns; others are ignored.
 const COLUMNS: [&str; 4] = ["site", "labels", "projects", "authority"];
 
-/// What stands between cells, by the country and the program.
+/// The delimiters, which vary by locale and program.
 const BETWEEN: [u8; 3] = [b',', b';', b'\t'];
 
 /// A row added after the last one. An open quotation mark swallows it. No text file contains it.
 const END: &str = "\0";
 
-/// What a file says.
+/// The parsed content of a file.
 #[derive(Debug)]
 pub(super) struct Table {
-    /// The sites, as the node takes them.
+    /// The sites, as invitation requests.
     pub(super) sites: Vec<InviteReq>,
     /// Columns that are filled and not read.
     pub(super) ignored: Vec<String>,
@@ -39,10 +39,10 @@ impl Table {
     }
 }
 
-/// The sites of a file.
+/// Reads the sites of a file.
 ///
 /// # Errors
-/// [`Failure`], with the line.
+/// [`Failure`], with the line number.
 pub(super) fn sites(file: &Path) -> Result<Table, Failure> {
     read(&text::read(file, MOST).map_err(|error| unreadable(file, &error))?).map_err(|cause| {
         Failure::new(Code::Usage, format!("{}: {cause}", file.display()))
@@ -58,7 +58,7 @@ fn read(text: &str) -> Result<Table, String> {
         return Err("the file is empty".into());
     }
     let text = &format!("{text}\n{END}");
-    // The heading tells what stands between cells. Above it there may be a title.
+    // The heading row determines the delimiter. A title may precede it.
     let heading = |rows: &Vec<Row>| rows.iter().position(|(_, row)| row.iter().any(|cell| name(cell) == "site"));
     let found = BETWEEN.into_iter().map(|between| rows(text, between)).find_map(|rows| Some((heading(&rows)?, rows)));
     let (at, mut rows) = found.ok_or("the column site is missing")?;
@@ -68,7 +68,7 @@ fn read(text: &str) -> Result<Table, String> {
     let columns: Vec<String> = rows[at].1.iter().map(name).collect();
     let missing = || COLUMNS.into_iter().filter(|name| !columns.iter().any(|column| column == name));
     for column in &columns {
-        // Remarks are left out. So would be a mistyped column, and nobody would know.
+        // Unknown columns are ignored, so a mistyped one would go unnoticed.
         if let Some(meant) = missing().find(|name| strsim::damerau_levenshtein(name, column) == 1) {
             return Err(format!("there is no column {column:?}: did you mean {meant}?"));
         }
@@ -103,7 +103,7 @@ fn name(cell: &str) -> String {
     cell.trim().to_lowercase()
 }
 
-/// The rows that hold something. Text as it is here is never refused.
+/// Returns the non-empty rows. Parsing cannot fail on this input.
 fn rows(text: &str, between: u8) -> Vec<Row> {
     let mut table =
         ReaderBuilder::new().has_headers(false).flexible(true).delimiter(between).from_reader(text.as_bytes());
@@ -111,7 +111,7 @@ fn rows(text: &str, between: u8) -> Vec<Row> {
     rows.filter(|(_, row)| row.iter().any(|cell| !cell.trim().is_empty())).collect()
 }
 
-/// The line a row begins in. Its position is that of the empty lines before it.
+/// Returns the line on which a row starts. The reported position is that of the empty lines before it.
 fn line(text: &str, at: &csv::Position) -> u64 {
     let rest = usize::try_from(at.byte()).ok().and_then(|at| text.as_bytes().get(at..)).unwrap_or_default();
     at.line() + rest.iter().take_while(|byte| **byte == b'\n').count() as u64
@@ -133,7 +133,7 @@ fn site(columns: &[String], cells: &StringRecord) -> Result<InviteReq, String> {
             ));
         }
     }
-    // Several in one cell: semicolons or white space between them.
+    // Values in one cell are separated by semicolons or white space.
     let several = |name: &str| {
         let parts = cell(name).split(|c: char| c == ';' || c.is_whitespace()).filter(|part| !part.is_empty());
         parts.map(str::to_owned).collect::<Vec<_>>()

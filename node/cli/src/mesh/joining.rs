@@ -12,7 +12,7 @@ use crate::plain::line;
 use crate::transport::API;
 use crate::words::count;
 
-/// Takes up an invitation while the node is stopped. Returns the name of the site.
+/// Accepts an invitation while the node is stopped. Returns the name of the site.
 pub(super) fn accept(session: &mut Session<'_>, token: &str, with_data: bool) -> Result<String, Failure> {
     session.local_only()?;
     let token =

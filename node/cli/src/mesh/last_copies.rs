@@ -14,7 +14,7 @@ use crate::plain::line;
 use crate::transport::API;
 use crate::words::{bytes, columns, count};
 
-/// Most images that are printed.
+/// The maximum number of images printed.
 const SHOWN: usize = 20;
 
 /// What to do about images that only the departing site has.

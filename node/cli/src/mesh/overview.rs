@@ -1,4 +1,4 @@
-//! Looking at the mesh: `mesh sites`, `status`, `image`, `ca` and `ping`.
+//! Inspecting the mesh: `mesh sites`, `status`, `image`, `ca` and `ping`.
 
 use std::time::Duration;
 

@@ -18,7 +18,7 @@ use crate::job::{JOBS, until_ended};
 use crate::plain::line;
 use crate::words::count;
 
-/// Between two looks at whether the node has started.
+/// The interval for polling whether the node has started.
 const LOOK: Duration = Duration::from_millis(100);
 
 const RESUME: &str = "portolan serve, and then portolan mesh rebuild without a token";

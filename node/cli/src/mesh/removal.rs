@@ -15,7 +15,7 @@ use crate::plain::line;
 use crate::transport::API;
 use crate::words::{ago, count, moment};
 
-/// Most items printed of each list of a preview.
+/// The maximum number of items printed per list of a preview.
 const SHOWN: usize = 20;
 
 pub(super) fn remove(session: &mut Session<'_>, site: &str, last_copies: &LastCopyFlags) -> Result<Exit, Failure> {
@@ -136,7 +136,7 @@ fn preview_text(site: &str, preview: &RemovalPreview, now: Timestamp) -> String 
     text
 }
 
-/// How a revocation differs from the one before it; `None` for a first one.
+/// Describes how a revocation differs from the previous one; `None` for the first.
 fn repeat_text(site: &str, earlier: Option<u64>, since: Option<u64>) -> Option<String> {
     let (from, to) = (moment(Timestamp(earlier?)), moment(Timestamp(since?)));
     let change = if earlier == since { format!("remains {to}") } else { format!("changes from {from} to {to}") };

@@ -1,7 +1,8 @@
-//! `portolan mesh root`: the key all trust of a mesh begins at.
+//! `portolan mesh root`: the root key of a mesh.
 //!
-//! Nothing needs it from day to day, and whoever has it owns the mesh: so it is exported, sealed by a passphrase, and kept
-//! offline. What only the root may say is asked for at a node, signed on a machine that needs no node, and taken in again.
+//! Daily operation does not need it, and its holder controls the mesh, so it is exported, encrypted with a passphrase
+//! and kept offline. A statement that only the root may make is prepared at a node, signed on a machine that needs no
+//! node, and imported again.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -139,7 +140,7 @@ fn papers(session: &Session<'_>) -> Result<IdentityFiles, Failure> {
     Ok(IdentityFiles { fs: Arc::clone(&session.host.file_system), data, entropy: Arc::clone(&session.host.entropy) })
 }
 
-/// The root key of the data directory; what to do next when it is not there.
+/// Reads the root key of the data directory. `next` is the advice if it is missing.
 fn own(papers: &IdentityFiles, next: &str) -> Result<NodeSecret, Failure> {
     let root = papers.root().map_err(|error| Failure::new(Code::Unreadable, error.to_string()))?;
     root.ok_or_else(|| {
@@ -166,7 +167,7 @@ fn export(session: &mut Session<'_>, file: &Path, passphrase: Option<&Path>) -> 
     let written = papers.fs.open(file, Access::CreateNew).map_err(broken)?;
     written.write_all_at(sealed.as_bytes(), 0).and_then(|()| written.sync()).map_err(broken)?;
     papers.fs.sync_dir(folder).map_err(broken)?;
-    // Only what can be read back, and opened, lets the key here go.
+    // Remove the local key only after the export was read back and decrypted.
     if sealed::open(&text(file)?, passphrase.reveal()).map_err(refused)?.key() != root.key() {
         return Err(Failure::new(Code::Unreadable, format!("{} does not contain the exported key", file.display())));
     }

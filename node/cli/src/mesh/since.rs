@@ -1,4 +1,4 @@
-//! Reads the time of a theft as people type it: a duration, a date, or a number since 1970.
+//! Parses the time of a theft: a duration, a date, or a Unix timestamp.
 
 use protocol::Timestamp;
 use services::mesh::LIKELY_SECONDS;

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-/// What a new file says of the certificates in its folder. containerd finds them by itself only while there is no such file.
-/// `also` is one more CA to trust.
+/// Returns the certificate settings of a new file for the certificates in its folder, which containerd discovers only
+/// while there is no such file. `also` is one more CA to trust.
 pub(super) fn certificates_in(folder: &Path, also: Option<&Path>) -> String {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let mut names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();

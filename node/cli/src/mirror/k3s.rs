@@ -1,6 +1,6 @@
-//! What k3s is told: `registries.yaml`, whose `mirrors` are for all registries. Text in, text out; no state.
+//! Edits k3s's `registries.yaml`, which has the `mirrors` of all registries. Pure.
 //!
-//! What stands there already, passwords among it, stays letter for letter: k3s reads some of it in another way than we do.
+//! Existing content, including passwords, is preserved verbatim, because k3s parses some of it differently than we do.
 
 use serde_json::{Map, Value, json};
 
@@ -8,7 +8,7 @@ use super::Node;
 
 const MIRRORS: &str = "mirrors";
 
-/// The text with the node as a mirror of these registries and as a registry of its own; or, for people, why not.
+/// Adds the node as a mirror of these registries and as a registry of its own. The error is a message for the user.
 pub(super) fn with_node(text: &str, node: &Node, registries: &[&str]) -> Result<String, String> {
     let before = Value::Object(read(text)?);
     let (url, host) = (&node.url, node.host());

@@ -1,13 +1,13 @@
-//! Files of others that are written here, with what was there before kept beside them. No state but those files.
+//! Writes other programs' files, keeping a backup of the original beside each. Those files are the only state.
 
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// What is behind the name of a file that was there before.
+/// The suffix of the backup of an original file.
 const BEFORE: &str = "before-portolan";
-/// And behind that of a copy of what was written, to know it again.
+/// The suffix of a copy of what was written, used to detect later edits.
 const OURS: &str = "portolan";
 
 /// A file to be written.
@@ -23,7 +23,7 @@ fn beside(path: &Path, end: &str) -> PathBuf {
     name.into()
 }
 
-/// Whether nobody changed a file since it was written here.
+/// Whether a file is unchanged since we wrote it.
 fn is_ours(path: &Path) -> bool {
     fs::read(path).ok().is_some_and(|now| fs::read(beside(path, OURS)).is_ok_and(|ours| ours == now))
 }
@@ -33,10 +33,10 @@ pub(super) fn was_written(path: &Path) -> bool {
     beside(path, OURS).exists()
 }
 
-/// What a file says without what was written here: that is what has to be added to.
+/// Returns a file's content without our changes, as the base to add to.
 ///
 /// # Errors
-/// It is there and can't be read.
+/// The file exists but can't be read.
 pub(super) fn standing_without_ours(path: &Path) -> io::Result<Option<String>> {
     let before = beside(path, BEFORE);
     match fs::read_to_string(if is_ours(path) { &before } else { path }) {
@@ -46,10 +46,10 @@ pub(super) fn standing_without_ours(path: &Path) -> io::Result<Option<String>> {
     }
 }
 
-/// Writes a file whole. What was there before our first is kept beside it, and so is what we wrote, to know it again.
+/// Replaces a file. Keeps the original beside it, and a copy of the new content to detect later edits.
 ///
 /// # Errors
-/// The disk's.
+/// Any I/O error.
 pub(super) fn put(file: &Written) -> io::Result<()> {
     let Written { path, text } = file;
     if let Some(directory) = path.parent() {
@@ -79,10 +79,10 @@ fn write(path: &Path, text: &str, had: Option<&Permissions>) -> io::Result<()> {
     file.write_all(text.as_bytes())
 }
 
-/// Puts back what was there; whether there was anything of ours.
+/// Restores the original. Returns whether we had written the file.
 ///
 /// # Errors
-/// The disk's, or somebody changed it since.
+/// An I/O error, or the file was edited since.
 pub(super) fn take_back(path: &Path) -> io::Result<bool> {
     let (before, ours) = (beside(path, BEFORE), beside(path, OURS));
     let Ok(written) = fs::read(&ours) else { return Ok(false) };

@@ -1,6 +1,6 @@
-//! `portolan mirror`: has the container runtimes of this machine pull through a node, and undoes it.
+//! `portolan mirror`: configures this machine's container runtimes to pull through a node, and undoes that.
 //!
-//! What stood in a file before is kept beside it and put back by `remove`. A file that somebody changed since is left alone.
+//! The original of each file is kept beside it and restored by `remove`. A file that was edited since is left alone.
 
 mod containerd;
 mod fallback;
@@ -32,12 +32,12 @@ use services::directory::{namespace_of, origin};
 /// The first line of every file that is ours alone.
 const OURS: &str = "# Written by `portolan mirror setup`; `portolan mirror remove` takes it back.";
 
-/// Where a running node writes the address of its main listener, and of the one for mirrors, in its data directory.
+/// The file in its data directory to which a running node writes the address of its main listener.
 pub const ADDRESS: &str = "address";
 /// The file with the address of the listener for mirrors.
 pub const MIRROR_ADDRESS: &str = "address.mirror";
 
-/// The files that have all there is to say.
+/// The files that hold a runtime's whole registry configuration.
 const DAEMON: &str = "etc/docker/daemon.json";
 const REGISTRIES: &str = "etc/containers/registries.conf.d/50-portolan.conf";
 const K3S: &str = "etc/rancher/k3s/registries.yaml";
@@ -105,7 +105,7 @@ pub(super) struct Setup {
 struct Node {
     /// Its URL.
     url: String,
-    /// The file with the certificates to believe, when the system does not.
+    /// The CA file to trust, if the system's roots do not cover the node.
     ca: Option<Written>,
 }
 
@@ -120,14 +120,14 @@ impl Node {
     }
 }
 
-/// A registry that the node stands for.
+/// A registry that the node proxies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Standing {
-    /// What runtimes call it: `docker.io`.
+    /// Its name in runtimes: `docker.io`.
     registry: String,
-    /// Where it is without the node; `None` if the runtime must not go there.
+    /// Its own URL; `None` if the runtime must not fall back to it.
     server: Option<String>,
-    /// The project that stands for it.
+    /// Its proxy project.
     project: String,
 }
 
@@ -152,7 +152,7 @@ fn listed(paths: &[PathBuf], runtime: Runtime) -> Vec<String> {
 }
 
 impl Runtime {
-    /// What has to be done after its files changed.
+    /// Returns the instruction to follow after its files have changed.
     const fn then(self) -> &'static str {
         match self {
             Self::Containerd => {
@@ -195,7 +195,7 @@ impl Setup {
         session.done_in_lines(&listed(&paths, self.at.runtime), &json!({ "written": paths }))
     }
 
-    /// The node, asked for what it tells anyone: no machine needs a password to be set up.
+    /// Connects to the node, anonymously if possible, so that setting up a machine needs no password.
     fn asked(&self, session: &Session<'_>) -> Result<Connection, Failure> {
         let global = session.global;
         match session.server() {
@@ -206,7 +206,7 @@ impl Setup {
         }
     }
 
-    /// Where the runtime reaches the node.
+    /// Returns the URL at which the runtime reaches the node.
     fn url(&self, session: &mut Session<'_>) -> Result<String, Failure> {
         if let Some(node) = &self.node {
             // A URL is taken as it is: behind a proxy it may have a path.
@@ -267,7 +267,7 @@ fn daemon(text: &str, node: &str) -> Result<String, String> {
     serde_json::to_string_pretty(&settings).map(|text| format!("{text}\n")).map_err(|error| error.to_string())
 }
 
-/// An address that the running node of this machine has written down.
+/// Reads an address that this machine's running node has written.
 fn told(data: &Path, file: &str) -> Result<String, Failure> {
     let path = data.join(file);
     let text = fs::read_to_string(&path).map_err(|error| {
@@ -278,12 +278,12 @@ fn told(data: &Path, file: &str) -> Result<String, Failure> {
     Ok(reached(text.trim()))
 }
 
-/// An address that means "every one of this machine" can't be called.
+/// Replaces a wildcard address, which cannot be dialled, with loopback.
 fn reached(url: &str) -> String {
     url.replace("://0.0.0.0:", "://127.0.0.1:").replace("://[::]:", "://[::1]:")
 }
 
-/// The registries that anyone may pull through the node, each by the first project that stands for it.
+/// Returns the registries that anyone may pull through the node, each with its first proxy project.
 fn standing(node: &Connection, fallback: Option<bool>) -> Result<Vec<Standing>, Failure> {
     let mut all: Vec<Standing> = Vec::new();
     for project in &node.read_all::<Project>(&format!("{API}/projects?public=true"))? {
@@ -334,7 +334,7 @@ impl Where {
         Some(Written { path: self.root.join(hosts).join(node.host()).join(name), text: ca.text.clone() })
     }
 
-    /// The daemon's one file, with all that stands in it.
+    /// Returns the daemon's configuration file, with its existing settings preserved.
     fn docker(&self, node: &Node) -> Result<Written, Failure> {
         let path = self.root.join(DAEMON);
         let text = standing_without_ours(&path).map_err(|error| unreadable(&path, &error))?;
@@ -342,7 +342,7 @@ impl Where {
         Ok(Written { path, text })
     }
 
-    /// k3s has one file for all it knows of registries.
+    /// k3s has one file for all registries.
     fn k3s(&self, node: &Node, standing: &[Standing]) -> Result<Written, Failure> {
         let path = self.root.join(K3S);
         let text = standing_without_ours(&path).map_err(|error| unreadable(&path, &error))?;
@@ -352,7 +352,7 @@ impl Where {
         Ok(Written { path, text })
     }
 
-    /// containerd says by `ns` which registry it means.
+    /// containerd names the registry in the `ns` parameter.
     fn hosts(&self, node: &Node, one: &Standing) -> Result<Written, Failure> {
         const MAY: &str = "\"pull\", \"resolve\"";
         if let Some(server) = &one.server {
@@ -365,7 +365,7 @@ impl Where {
         Ok(Written { path, text: format!("{OURS}\nserver = {:?}\ncapabilities = [{MAY}]\n{ca}\n[host]\n", node.url) })
     }
 
-    /// The node's own images: how it is reached, and whom to believe.
+    /// Returns the file for the node's own images: its URL and the CA to trust.
     fn own(&self, node: &Node) -> Result<Written, Failure> {
         self.host(node.host(), &node.url, node, "\"pull\", \"resolve\", \"push\"")
     }
@@ -404,7 +404,7 @@ impl Where {
         Written { path: self.root.join(REGISTRIES), text }
     }
 
-    /// Takes back what `setup` wrote; gives back which files.
+    /// Reverts what `setup` wrote, and returns the affected files.
     fn remove(&self) -> Result<Vec<PathBuf>, Failure> {
         let mut gone = Vec::new();
         for path in self.written().map_err(|error| unreadable(&self.root, &error))? {

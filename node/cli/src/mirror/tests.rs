@@ -1,4 +1,4 @@
-//! What each runtime is told, and that it is taken back.
+//! Tests of each runtime's configuration and of its removal.
 
 use super::*;
 use ground::world::scratch::Scratch;
@@ -26,7 +26,7 @@ fn at(runtime: Runtime, dir: &Scratch) -> Where {
     Where { runtime, root: dir.root().to_owned() }
 }
 
-/// The files as those who read them document them: what they do not know is refused.
+/// The documented file formats of the runtimes. Unknown keys are rejected.
 mod documented {
     #![allow(dead_code, reason = "that it can be read is what counts")]
 

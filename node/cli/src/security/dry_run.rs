@@ -28,7 +28,7 @@ pub(crate) fn command() -> Command {
         .arg(Arg::new(HERE).long(HERE).action(ArgAction::SetTrue).help("Do not ask other sites"))
 }
 
-/// An image with the sites that judge it alike.
+/// An image, with the sites that reach the same result for it.
 #[derive(Serialize)]
 struct Row {
     #[serde(flatten)]
@@ -41,7 +41,7 @@ struct Row {
 #[derive(Default, Serialize)]
 struct Report {
     gates: BTreeSet<String>,
-    /// How many images each site has judged.
+    /// The number of images that each site evaluated.
     checked: BTreeMap<String, u64>,
     unavailable: u64,
     /// The sites that could not be asked, with the reason.

@@ -1,21 +1,21 @@
-//! Which addresses are public, and blocks of those that are not.
+//! Address blocks, and the distinction between public and other addresses. Pure.
 //!
-//! A name an upstream gives (in a redirect, as a realm) may lead anywhere, so what it resolves to is looked at before
-//! anything is connected to: otherwise a registry could have this node ask the cloud's metadata service, or a machine
-//! behind the firewall, in its place. Pure.
+//! A name from an upstream (in a redirect or as a realm) may resolve to anything, so its addresses are checked before
+//! connecting. Otherwise a registry could make this node query the cloud's metadata service, or a machine behind the
+//! firewall.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
-/// Neighbouring addresses: `10.0.0.0/8`, `fd00::/8`, or a single one.
+/// A CIDR block such as `10.0.0.0/8` or `fd00::/8`, or a single address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct AddressBlock {
     address: IpAddr,
     bits: u8,
 }
 
-/// The text is no block of addresses.
+/// The text is not a valid address block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("addresses are written 10.0.0.0/8, fd00::/8, or as a single address")]
 pub struct BlockError;
@@ -34,7 +34,7 @@ impl AddressBlock {
         v6([0, 0, 0, 0, 0, 0, 0, 1], 128),
     ];
 
-    /// Whether the address is one of them.
+    /// Whether the block contains the address.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
         match (self.address, address.to_canonical()) {
@@ -68,7 +68,8 @@ const fn v6(address: [u16; 8], bits: u8) -> AddressBlock {
     AddressBlock { address: IpAddr::V6(Ipv6Addr::new(a, b, c, d, e, f, g, h)), bits }
 }
 
-/// Where clouds answer with the machine's own credentials. No block opens these, only their very address.
+/// The cloud metadata addresses, which serve the machine's credentials. Only an exact address allows one, never a wider
+/// block.
 const METADATA: [AddressBlock; 7] = [
     v4([169, 254, 169, 254], 32),
     v4([169, 254, 170, 2], 32),
@@ -98,10 +99,10 @@ const SPECIAL_V4: [AddressBlock; 15] = [
     v4([240, 0, 0, 0], 4),
 ];
 
-/// The part of IPv6 that is given out.
+/// The global unicast range of IPv6.
 const GLOBAL_V6: AddressBlock = v6([0x2000, 0, 0, 0, 0, 0, 0, 0], 3);
 
-/// What is in it and is not public, or hides an IPv4 address: protocols, documentation, 6to4.
+/// The blocks in that range that are not public or embed an IPv4 address: protocols, documentation, 6to4.
 const SPECIAL_V6: [AddressBlock; 4] = [
     v6([0x2001, 0, 0, 0, 0, 0, 0, 0], 23),
     v6([0x2001, 0xdb8, 0, 0, 0, 0, 0, 0], 32),

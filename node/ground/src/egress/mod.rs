@@ -94,16 +94,16 @@ impl OutboundProxy {
         Self::new(None, None, |name| std::env::var(name).ok()).unwrap_or_default()
     }
 
-    /// The proxy for a target, judged by its host as written. `None`: connect directly.
+    /// Returns the proxy for a target, based on its host as written. `None`: connect directly.
     #[must_use]
     pub fn server_for(&self, to: EgressTarget<'_>) -> Option<&ProxyServer> {
         let server = if to.secure { &self.https } else { &self.http };
         server.as_ref().filter(|_| !self.direct.iter().any(|entry| covers(entry, to)))
     }
 
-    /// The same, judged by the target's addresses too, which `lookup` finds for a name. The proxy only gets hosts whose
-    /// addresses are all public or in `networks`, so that the caller's address check decides about all others. A name
-    /// without addresses is left to the proxy.
+    /// Like `server_for`, but also checks the target's addresses, which `lookup` resolves. The proxy only gets hosts
+    /// whose addresses are all public or in `networks`, so that the caller's address check decides about all others. A
+    /// name without addresses is left to the proxy.
     pub async fn checked_server_for(
         &self,
         to: EgressTarget<'_>,

@@ -18,7 +18,7 @@ use super::EgressTarget;
 /// The size limit of the answer to `CONNECT`.
 const MAX_HEAD: usize = 8192;
 
-/// A connection, whatever carries it.
+/// A connection over any transport.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
@@ -138,7 +138,7 @@ impl ProxyServer {
         }))
     }
 
-    /// The error for a proxy that takes no connection.
+    /// The error for an unreachable proxy.
     pub fn unreachable(&self, why: impl fmt::Display) -> io::Error {
         self.failure(format!("can't be reached: {why}"))
     }

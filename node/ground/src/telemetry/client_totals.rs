@@ -1,4 +1,4 @@
-//! What registry clients did since the node started, for the node's own history.
+//! Registry client activity since the node started, for the node's own history.
 
 /// Counters that only grow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -7,7 +7,7 @@ pub struct ClientTotals {
     pub pulls: u64,
     /// Manifests pushed.
     pub pushes: u64,
-    /// Answers with a status of 500 or above, without those to probes.
+    /// Responses with a status of 500 or above, excluding probes.
     pub errors: u64,
     /// Bytes sent below `/v2/`.
     pub served_bytes: u64,

@@ -1,17 +1,17 @@
-//! Log lines: to standard error, for people or as JSON, filtered as the configuration says.
+//! Logging to standard error, as text or JSON, with the configured filter.
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
 
 use crate::config::{LogConfig, LogFormat};
 
-/// Why logging could not be set up.
+/// The reason logging could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The filter is no level and no list of directives.
+    /// The filter is neither a level nor a list of directives.
     #[error("log.filter can't be read: {0}; write a level (info) or directives (info,node::http=debug)")]
     Filter(#[from] ParseError),
-    /// Someone set a subscriber before.
+    /// A subscriber is already set.
     #[error("logging was set up already")]
     Twice,
 }
@@ -31,7 +31,7 @@ pub fn init(log: &LogConfig) -> Result<(), LogError> {
     set.map_err(|_| LogError::Twice)
 }
 
-/// Filters name a room as `node::ROOM`, whichever crate it is compiled in.
+/// Translates `node::MODULE` in a filter to the crate that the module is compiled in.
 fn with_crate_names(filter: &str) -> String {
     let translated = filter.split(',').map(|directive| {
         let Some(rest) = directive.trim_start().strip_prefix("node::") else { return directive.to_owned() };

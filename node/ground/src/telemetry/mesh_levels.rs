@@ -1,4 +1,4 @@
-//! Numbers of the mesh as this site sees it, set now and then. The label `site` is for protected scrapes only.
+//! Metrics of the mesh as this site sees it, updated periodically. The label `site` is for protected scrapes only.
 
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
@@ -34,7 +34,7 @@ struct SiteLabel {
     site: String,
 }
 
-/// One site in numbers.
+/// The metrics of one site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SiteLevels {
     /// Its name.
@@ -47,12 +47,12 @@ pub struct SiteLevels {
     pub last_contact: u64,
 }
 
-/// The mesh in numbers.
+/// The metrics of the mesh.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MeshLevels {
-    /// Sites by how they stand.
+    /// Sites by standing.
     pub standings: [(&'static str, u64); 4],
-    /// Connections by what carries them.
+    /// Connections by transport.
     pub links: [(&'static str, u64); 3],
     /// Sites at or near a limit on their records, by state.
     pub limited: [(&'static str, u64); 3],
@@ -66,15 +66,15 @@ pub struct MeshLevels {
     pub lag: u64,
     /// The highest lag of another site, offline ones included.
     pub worst_lag: u64,
-    /// How often peers were cut off for doing wrong.
+    /// The number of disconnections for protocol violations.
     pub blamed: u64,
-    /// When this site's own grant ends, in seconds since 1970.
+    /// The expiry of this site's own grant, in seconds since 1970.
     pub grant_ends: u64,
-    /// Whether this site takes no part, though it should.
+    /// Whether this site is not participating although it should.
     pub is_kept_out: bool,
 }
 
-/// The same as gauges.
+/// The gauges for the mesh's metrics.
 #[derive(Default)]
 pub(super) struct MeshGauges {
     standings: Family<StandingLabel, Level>,

@@ -1,7 +1,7 @@
-//! Numbers for Prometheus, with labels of few values: route templates, methods, classes of status.
+//! Prometheus metrics with low-cardinality labels: route templates, methods, status classes.
 //!
-//! Counters are owned here and grow by calls from the rooms above; gauges of the store are read at each scrape from a
-//! callback the application gives ([`Metrics::watch`]).
+//! This module owns the counters, which higher layers increment. The store's gauges are read at each scrape from the
+//! application's callback ([`Metrics::watch`]).
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -19,7 +19,7 @@ use super::ClientTotals;
 use super::mesh_levels::{MeshGauges, MeshLevels};
 use super::traffic::{TrafficCounters, TrafficNumbers};
 
-/// A word from the program itself, as a label value.
+/// A static string as a label value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Word(pub &'static str);
 
@@ -64,38 +64,38 @@ pub struct Gauges {
     pub tags: u64,
     /// Repositories.
     pub repositories: u64,
-    /// Candidates garbage collection has to look at.
+    /// Candidates that garbage collection must examine.
     pub gc_candidates: u64,
     /// Open upload sessions.
     pub uploads_open: u64,
-    /// Blobs on their way here from peers and upstreams, until they are kept.
+    /// Blobs being fetched from peers and upstreams, until they are stored.
     pub fetches: u64,
     /// Size of the file system in bytes.
     pub disk_total: u64,
     /// Bytes left on it.
     pub disk_available: u64,
-    /// Whether the store takes no writes.
+    /// Whether the store is read-only.
     pub read_only: bool,
     /// Tasks that panicked so far.
     pub task_panics: u64,
 }
 
-/// What projects that stand for other registries do, read at each scrape.
+/// The metrics of proxy projects, read at each scrape.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProxyNumbers {
-    /// Requests answered from here.
+    /// Requests served from the cache.
     pub hits: u64,
     /// Requests for which an upstream was needed.
     pub misses: u64,
     /// Answers that an upstream could not confirm.
     pub stale: u64,
-    /// Bytes given to clients.
+    /// Bytes served to clients.
     pub served: u64,
-    /// Bytes taken from upstreams.
+    /// Bytes fetched from upstreams.
     pub fetched: u64,
     /// Requests to upstreams.
     pub requests: u64,
-    /// Bytes that went for want of room.
+    /// Bytes evicted for lack of space.
     pub evicted: u64,
     /// Bytes in the caches.
     pub held: u64,
@@ -103,16 +103,16 @@ pub struct ProxyNumbers {
     pub upstreams: Vec<(String, UpstreamNumbers)>,
 }
 
-/// How one upstream is used.
+/// The usage of one upstream.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct UpstreamNumbers {
-    /// What it says is left of its rate limit.
+    /// The remaining rate limit that it reports.
     pub remaining: Option<u64>,
     /// Connections in use.
     pub connections: u64,
-    /// Requests that waited for their turn.
+    /// Requests that were queued.
     pub waits: u64,
-    /// How long, in seconds.
+    /// Their waiting time in seconds.
     pub waited: f64,
 }
 
@@ -140,7 +140,7 @@ struct ProxyLevels {
 type Callback = Box<dyn Fn() -> Gauges + Send + Sync>;
 type Level = Gauge<u64, AtomicU64>;
 
-/// All numbers of one node.
+/// All metrics of one node.
 pub struct Metrics {
     registry: Registry,
     requests: Family<RequestLabels, Counter>,
@@ -232,7 +232,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Numbers that start at zero.
+    /// Creates the metrics, all at zero.
     #[must_use]
     pub fn new() -> Self {
         let mut metrics = Self {
@@ -357,7 +357,7 @@ impl Metrics {
         r.register("proxy_upstream_wait_seconds", "How long requests waited for their turn", p.waited.clone());
     }
 
-    /// Where the numbers of caches come from. The first callback stays.
+    /// Sets the source of the cache metrics. The first callback stays.
     pub fn watch_proxy(&self, callback: impl Fn() -> ProxyNumbers + Send + Sync + 'static) {
         let _ = self.proxy_callback.set(Box::new(callback));
     }
@@ -367,7 +367,7 @@ impl Metrics {
         let _ = self.traffic_callback.set(Box::new(callback));
     }
 
-    /// Where the gauges of the store come from. The first callback stays.
+    /// Sets the source of the store's gauges. The first callback stays.
     pub fn watch(&self, callback: impl Fn() -> Gauges + Send + Sync + 'static) {
         let _ = self.callback.set(Box::new(callback));
     }
@@ -382,7 +382,7 @@ impl Metrics {
         }
     }
 
-    /// What registry clients did so far.
+    /// Returns the totals of registry client activity.
     #[must_use]
     pub fn client_totals(&self) -> ClientTotals {
         let manifests = |method| {
@@ -423,14 +423,14 @@ impl Metrics {
         self.scrub_damaged.inc_by(damaged);
     }
 
-    /// Sets the numbers of the HTTPS certificate; `expiry` is in seconds since 1970.
+    /// Sets the metrics of the HTTPS certificate; `expiry` is in seconds since 1970.
     pub fn certificate(&self, source: String, expiry: u64, is_failing: bool) {
         let label = SourceLabel { source };
         self.certificate_expiry.get_or_create(&label).set(expiry);
         self.certificate_failing.get_or_create(&label).set(u64::from(is_failing));
     }
 
-    /// Sets the numbers of the mesh.
+    /// Sets the metrics of the mesh.
     pub fn mesh(&self, now: &MeshLevels) {
         self.mesh.set(now);
     }
@@ -466,7 +466,7 @@ impl ProxyLevels {
             (&self.requests, now.requests),
             (&self.evicted, now.evicted),
         ] {
-            // A client that was made anew counts from zero; what was counted stays.
+            // A recreated client counts from zero; keep the higher count.
             counter.inner().fetch_max(count, Ordering::Relaxed);
         }
         self.held.set(now.held);
@@ -476,7 +476,7 @@ impl ProxyLevels {
                 self.allowances.get_or_create(&label).set(left);
             }
             self.connections.get_or_create(&label).set(how.connections);
-            // One that is described anew counts from zero, as after a restart.
+            // A reconfigured upstream counts from zero, as after a restart.
             self.waits.get_or_create(&label).inner().store(how.waits, Ordering::Relaxed);
             self.waited.get_or_create(&label).inner().store(how.waited.to_bits(), Ordering::Relaxed);
         }

@@ -1,7 +1,7 @@
-//! Logs, request ids and metrics.
+//! Logs, request IDs and metrics.
 //!
-//! Nothing here knows HTTP or the registry; those call in. Metrics carry labels with few values only, never a string a
-//! client chose (CVE-2026-49835).
+//! This module does not depend on HTTP or the registry; they call it. Metric labels have low cardinality and never hold
+//! a string that a client chose (CVE-2026-49835).
 
 mod client_totals;
 pub mod logs;

@@ -1,4 +1,4 @@
-//! Numbers of the replication policies at this site, summed over all policies: their names may be private.
+//! Metrics of the replication policies at this site, summed over all policies because their names may be private.
 
 use std::sync::atomic::AtomicU64;
 
@@ -31,7 +31,8 @@ pub struct ReplicationLevels {
 }
 
 impl ReplicationLevels {
-    /// Sets the number of images for each value of the label `copies`. Without any, the series go: zero would mean "none".
+    /// Sets the number of images for each value of the label `copies`. Without counts the series are removed, because
+    /// zero would mean "none".
     pub fn set_images(&self, counts: impl Iterator<Item = (&'static str, u64)>) {
         let mut counts = counts.peekable();
         if counts.peek().is_none() {

@@ -1,7 +1,7 @@
-//! Request ids: the thread that ties an answer to its log lines.
+//! Request IDs, which tie a response to its log lines.
 //!
-//! A client may bring one (`X-Request-Id`), if it is short and plain; else one is made: eight random characters of this
-//! process and a counter, so that making one costs no system call.
+//! A client may supply one (`X-Request-Id`) if it is short and plain. Otherwise one is generated from eight random
+//! per-process characters and a counter, which needs no system call.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use protocol::seam::Entropy;
 /// Longest id accepted from a client.
 pub const MAX: usize = 64;
 
-/// Makes the ids of one process.
+/// The ID generator of one process.
 #[derive(Debug)]
 pub struct RequestIds {
     prefix: u32,
@@ -27,7 +27,7 @@ impl RequestIds {
         Self { prefix: u32::from_be_bytes(prefix), next: AtomicU64::new(1) }
     }
 
-    /// The id a client brought, if it is one we would repeat; else a new one.
+    /// Returns the client's ID if it is safe to echo, or else a new one.
     #[must_use]
     pub fn take(&self, brought: Option<&str>) -> Arc<str> {
         match brought {

@@ -26,10 +26,10 @@ impl SlotPools {
     }
 }
 
-/// Awaits `wait` without the working slot of the current task, if it has one, and then queues for one again.
+/// Awaits `wait` without the current task's working slot, if it has one, and then queues for one again.
 ///
 /// # Errors
-/// [`WorkQueueFull`] when too many wait already.
+/// [`WorkQueueFull`] if too many are already waiting.
 pub async fn wait_aside<T>(wait: impl Future<Output = T>) -> Result<T, WorkQueueFull> {
     let current = CURRENT.try_with(|(pools, party, _)| (pools.clone(), *party));
     let (Ok((pools, party)), Err(_)) = (current, IS_ASIDE.try_with(|()| ())) else {

@@ -1,8 +1,8 @@
-//! Tasks: each has an owner, a name and an end.
+//! Owned, named and stoppable tasks.
 //!
-//! [`TaskScope`] is the only place of the node that spawns. A scope ends by [`TaskScope::stop`]: its token is
-//! cancelled, tasks finish what they do, and the call returns when the last is gone. A task that panics is logged with
-//! its name and counted; it never takes the node down, and the work it carried is answered as failed.
+//! [`TaskScope`] is the only part of the node that spawns. [`TaskScope::stop`] cancels the scope's token, lets the
+//! tasks finish their work, and returns when the last has ended. A panic is logged with the task's name and counted; it
+//! never takes the node down, and the task's work is reported as failed.
 
 pub mod aside;
 pub mod places;
@@ -28,7 +28,7 @@ pub struct TaskScope {
     panics: Arc<AtomicU64>,
 }
 
-/// The task ended without an answer: it panicked, or the runtime is going down.
+/// The task ended without a result: it panicked, or the runtime is shutting down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the task {0} ended without an answer")]
 pub struct LostTask(pub &'static str);
@@ -55,7 +55,7 @@ impl TaskScope {
         self.stop.is_cancelled()
     }
 
-    /// How many tasks of this scope have panicked so far.
+    /// The number of this scope's tasks that have panicked.
     #[must_use]
     pub fn panics(&self) -> u64 {
         self.panics.load(Ordering::Relaxed)
@@ -69,7 +69,7 @@ impl TaskScope {
         LostTask(name)
     }
 
-    /// Starts a task that nobody waits for.
+    /// Spawns a detached task.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         drop(self.start(name, boxed(task)));
     }
@@ -78,7 +78,7 @@ impl TaskScope {
     fn start(&self, name: &'static str, mut task: Pin<Box<dyn Future<Output = Answer> + Send>>) -> Started {
         let (span, scope) = (tracing::Span::current(), self.clone());
         let guarded = async move {
-            // A task that panicked is not polled again, so nobody sees what it left half done but through what it shares.
+            // A panicked task is not polled again, so its half-finished work is visible only through shared state.
             poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))) {
                 Ok(polled) => polled.map(Ok),
                 Err(what) => Poll::Ready(Err(scope.panicked(name, &*what))),
@@ -123,12 +123,11 @@ impl TaskScope {
         tokio::task::spawn_blocking(guarded)
     }
 
-    /// Runs a future on the pool for blocking work, for one that is long and waits for little: between two of its waits it
-    /// keeps a thread to itself. It gets what it needs from `work` there. When the caller is dropped, it ends at its next
-    /// wait ([`breathe`]).
+    /// Runs a long, rarely waiting future on the blocking pool, where it has a thread to itself between waits. `work`
+    /// creates the future there. If the caller is dropped, the future ends at its next wait ([`breathe`]).
     ///
     /// # Errors
-    /// [`LostTask`] when it panicked.
+    /// [`LostTask`] if it panicked.
     pub async fn drive<T: Send + 'static, F: Future<Output = T>>(
         &self,
         name: &'static str,
@@ -145,11 +144,11 @@ impl TaskScope {
         done.await?.ok_or(LostTask(name))
     }
 
-    /// Starts a thread of its own for work that blocks all its life (a writer that owns a database). Who needs to know
-    /// that it panicked holds the other end of what it owned: a channel that is closed from then on.
+    /// Starts a dedicated thread for work that always blocks, such as a writer that owns a database. A caller detects a
+    /// panic when a channel that the thread owned closes.
     ///
     /// # Errors
-    /// What the operating system says when there is no thread to be had.
+    /// The operating system could not create the thread.
     pub fn thread(&self, name: &'static str, work: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
         let (token, scope) = (self.tasks.token(), self.clone());
         std::thread::Builder::new().name(name.into()).spawn(move || {
@@ -170,7 +169,7 @@ impl TaskScope {
     }
 }
 
-/// A moment in which a long piece of work can be ended, and others of its thread get their turn.
+/// Yields, so that long work can be cancelled and other tasks on its thread can run.
 pub async fn breathe() {
     tokio::task::yield_now().await;
 }
@@ -178,7 +177,7 @@ pub async fn breathe() {
 fn boxed<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,
 ) -> Pin<Box<dyn Future<Output = Answer> + Send>> {
-    // An `async` block around the task would take twice its room.
+    // An `async` block around the task would double its size.
     let mut task = Box::pin(task);
     Box::pin(poll_fn(move |cx| task.as_mut().poll(cx).map(|answer| Box::new(answer) as Answer)))
 }
@@ -188,7 +187,7 @@ async fn answer_of<T: 'static>(name: &'static str, task: Started) -> Result<T, L
     answer.downcast().map(|answer| *answer).map_err(|_| LostTask(name))
 }
 
-/// The runtime is going down, or what a panic left could not be dropped.
+/// Reports a lost task: the runtime is shutting down, or a panic's leftovers could not be dropped.
 fn gone(name: &'static str, error: &tokio::task::JoinError) -> LostTask {
     tracing::error!(task = name, %error, "a task ended without an answer");
     LostTask(name)
@@ -227,7 +226,7 @@ mod tests {
                 breathe().await;
             }
         });
-        // This runtime has one thread: it is free all the while.
+        // This runtime's only thread stays free throughout.
         tokio::select! {
             Ok(()) | Err(_) = endless => panic!("it has no end"),
             () = until("it runs", || counted() > 100) => {}

@@ -1,7 +1,7 @@
-//! Places for costly work: few at a time, with a share for each party, and a short line in which parties take turns.
+//! Slots for costly work, with a concurrency limit, a quota per party, and a short fair queue.
 //!
-//! State: who has places, and who waits for one. A free place goes to the party that has the fewest, and among equals
-//! to the one that has waited longest. A full line drops the newest request of the party with the most.
+//! State: the holders of slots, and the waiters. A free slot goes to the party that holds the fewest, and among equals
+//! to the one that has waited longest. A full queue drops the newest request of the party with the most.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, Ipv6Addr};
@@ -10,16 +10,16 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use crate::cost::Mutex;
 use tokio::sync::oneshot;
 
-/// Whom work counts for.
+/// The tenant that work is accounted to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Party {
-    /// Who did not say who they are, by their address or network.
+    /// An anonymous client, by address or network.
     Address(IpAddr),
-    /// A person, by id.
+    /// A user, by ID.
     User(u32),
-    /// A program's account, by id.
+    /// A robot, by ID.
     Robot(u32),
-    /// The robots and webhooks of all projects that a person owns. A stolen one must not use up her own share.
+    /// The robots and webhooks of all projects that a user owns. A stolen one must not use up the user's own quota.
     RobotsOf(u32),
     /// All robots of an administrator's project.
     Project(protocol::record::ScopeId),
@@ -36,40 +36,40 @@ pub fn client_network(address: IpAddr) -> IpAddr {
     }
 }
 
-/// How much is done at a time, and how much may wait.
+/// The concurrency and queue limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WorkLimits {
-    /// Places in all.
+    /// The total number of slots.
     pub places: usize,
-    /// Places of one party.
+    /// The slots per party.
     pub places_each: usize,
-    /// Those who wait, in all.
+    /// The total number of queued requests.
     pub waiting: usize,
-    /// Those of one party who wait.
+    /// The queued requests per party.
     pub waiting_each: usize,
 }
 
 impl WorkLimits {
-    /// Limits for work that pulls wait for. The line is long enough for a cluster that pulls with one account.
+    /// Limits for work that pulls wait for. The queue is long enough for a cluster that pulls with one account.
     #[must_use]
     pub const fn for_pulls(places: usize, places_each: usize) -> Self {
         Self { places, places_each, waiting: 4096, waiting_each: 2048 }
     }
 }
 
-/// The line is full.
+/// The queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too many requests are already waiting")]
 pub struct WorkQueueFull;
 
-/// The places for one kind of work. Cheap to clone; all clones are the same places.
+/// The slots for one kind of work. Cheap to clone; all clones share them.
 #[derive(Clone, Debug)]
 pub struct WorkSlots {
     bounds: WorkLimits,
     state: Arc<Mutex<State>>,
 }
 
-/// One place, free again when dropped.
+/// One slot, released on drop.
 #[derive(Debug)]
 pub struct WorkSlot {
     of: WorkSlots,
@@ -91,7 +91,7 @@ struct Share {
 }
 
 impl State {
-    /// Forgets those who wait no longer, and parties of whom nothing is left.
+    /// Removes cancelled waiters and idle parties.
     fn forget_gone(&mut self) {
         for share in self.shares.values_mut() {
             share.waiting.retain(|waiting| !waiting.is_closed());
@@ -101,13 +101,14 @@ impl State {
         self.line.retain(|party| shares.get(party).is_some_and(|share| !share.waiting.is_empty()));
     }
 
-    /// Makes room in a full line for a party with `own` requests in it, at the cost of a party that keeps no fewer.
+    /// Frees space in a full queue for a party with `own` queued requests, at the cost of a party that is left with no
+    /// fewer.
     fn drop_from_longest(&mut self, own: usize) -> bool {
         let longest = self.shares.values_mut().map(|share| &mut share.waiting).max_by_key(|waiting| waiting.len());
         longest.filter(|waiting| waiting.len() > own + 1).and_then(VecDeque::pop_back).is_some()
     }
 
-    /// Who is next, when there is a place for them: it is taken.
+    /// Dequeues the next waiter and reserves a slot for it, if one is free.
     fn next(&mut self, bounds: &WorkLimits) -> Option<(Party, oneshot::Sender<WorkSlot>)> {
         self.forget_gone();
         if self.taken >= bounds.places {
@@ -129,13 +130,13 @@ impl State {
 }
 
 impl WorkSlots {
-    /// Places that are all free.
+    /// Creates slots that are all free.
     #[must_use]
     pub fn new(bounds: WorkLimits) -> Self {
         Self { bounds, state: Arc::default() }
     }
 
-    /// Their bounds.
+    /// The limits.
     #[must_use]
     pub const fn bounds(&self) -> &WorkLimits {
         &self.bounds
@@ -145,10 +146,10 @@ impl WorkSlots {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A place, as soon as it is this party's turn. Who stops waiting is out of the line.
+    /// Waits for a slot until it is this party's turn. Dropping the future leaves the queue.
     ///
     /// # Errors
-    /// [`WorkQueueFull`]: at once, or when the request makes room for another party.
+    /// [`WorkQueueFull`], at once or when the request is dropped in favour of another party.
     pub async fn take(&self, party: Party) -> Result<WorkSlot, WorkQueueFull> {
         let waiting = self.line_up(party)?;
         self.hand_on();
@@ -163,7 +164,7 @@ impl WorkSlots {
         let share = state.shares.entry(party).or_default();
         let of_party = share.waiting.len();
         let is_next = is_free && of_party == 0 && share.taken < self.bounds.places_each;
-        // Who gets a place at once does not wait.
+        // A request that gets a slot at once does not count against the queue limits.
         if !is_next
             && (of_party >= self.bounds.waiting_each
                 || (in_all >= self.bounds.waiting && !state.drop_from_longest(of_party)))
@@ -178,16 +179,16 @@ impl WorkSlots {
         Ok(receiver)
     }
 
-    /// Gives what is free to those who are next.
+    /// Hands free slots to the next waiters.
     fn hand_on(&self) {
         loop {
             let Some((party, next)) = self.state().next(&self.bounds) else { return };
-            // Who went away this moment drops it, and it is handed on.
+            // If the waiter has just gone, the slot is dropped and passed on.
             drop(next.send(WorkSlot { of: self.clone(), party }));
         }
     }
 
-    /// How many places are taken, and how many wait for one.
+    /// Returns the number of slots taken and of waiters.
     #[must_use]
     pub fn load(&self) -> (usize, usize) {
         let state = self.state();
@@ -225,7 +226,7 @@ mod tests {
 
     type Taking<'a> = Pin<Box<dyn Future<Output = Result<WorkSlot, WorkQueueFull>> + 'a>>;
 
-    /// One who asks, and what they have at once.
+    /// Requests a slot and polls once.
     fn ask(places: &WorkSlots, party: Party) -> (Taking<'_>, Option<Result<WorkSlot, WorkQueueFull>>) {
         let mut taking: Taking<'_> = Box::pin(places.take(party));
         let polled = poll(&mut taking);

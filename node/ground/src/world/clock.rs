@@ -1,4 +1,4 @@
-//! The clock of the machine. Its state is the moment the process asked first; a crash loses nothing.
+//! The machine's clock. Its only state is the origin of monotonic time; a crash loses nothing.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

@@ -1,9 +1,9 @@
-//! The clock of the machine, put right as long as it is behind: a box without a battery clock begins in 1970, or when it was
-//! switched off.
+//! The machine's clock, corrected while it is behind: a machine without a battery-backed clock starts in 1970, or at
+//! the time it was switched off.
 //!
-//! Owns what is known of the time from elsewhere, as marks that go on with the monotonic clock. It never goes behind the
-//! system's own time, so nothing is to be undone when that is set right; and a system clock that is ahead stays as it is:
-//! who could turn a site's clock back could have lapsed grants hold again.
+//! Holds external time references, as marks that advance with the monotonic clock. It never runs behind the system
+//! time, so nothing must be undone when that is fixed. A system clock that is ahead is not corrected, because anyone
+//! who could turn a site's clock back could revive expired grants.
 
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,23 +12,23 @@ use crate::cost::Mutex;
 use protocol::Timestamp;
 use protocol::seam::{Clock, Sleep};
 
-/// See the module.
+/// A clock that corrects the system time forwards.
 #[derive(Debug)]
 pub struct CorrectedClock {
     system: Arc<dyn Clock>,
     known: Mutex<Known>,
 }
 
-/// What is known of the time from elsewhere.
+/// The external time references.
 #[derive(Clone, Copy, Debug, Default)]
 struct Known {
-    /// What has passed for certain.
+    /// A time that has certainly passed.
     passed: Option<Mark>,
-    /// What other sites say.
+    /// The time that other sites report.
     heard: Option<Mark>,
 }
 
-/// It was this moment at that time of the monotonic clock.
+/// A wall-clock time, paired with the monotonic time at which it applied.
 #[derive(Clone, Copy, Debug)]
 struct Mark(Timestamp, Duration);
 
@@ -39,7 +39,7 @@ impl Mark {
 }
 
 impl CorrectedClock {
-    /// The system's clock, as it is.
+    /// Wraps the system clock, without any correction yet.
     #[must_use]
     pub fn new(system: Arc<dyn Clock>) -> Self {
         Self { system, known: Mutex::default() }
@@ -49,31 +49,32 @@ impl CorrectedClock {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// This moment has passed: something signed says so.
+    /// Records that this time has passed, as proven by signed data.
     pub fn has_passed(&self, moment: Timestamp) {
         let (mark, now) = (Mark(moment, self.monotonic()), self.monotonic());
         let mut known = self.known();
         known.passed = Some(known.passed.filter(|passed| passed.at(now) >= moment).unwrap_or(mark));
     }
 
-    /// Other sites say that it is this moment; `None`: that the system's clock is right.
+    /// Records the time that other sites report; `None` means that the system clock is right.
     pub fn is_told(&self, moment: Option<Timestamp>) {
         let mark = moment.map(|moment| Mark(moment, self.monotonic()));
         self.known().heard = mark;
     }
 
-    /// Other sites agree with the system's clock: what was signed later was signed by a clock that was ahead.
+    /// Drops all corrections because other sites agree with the system clock. Any later signed time came from a clock
+    /// that was ahead.
     pub fn is_right(&self) {
         *self.known() = Known::default();
     }
 
-    /// What the system's clock says.
+    /// The uncorrected system time.
     #[must_use]
     pub fn system(&self) -> Timestamp {
         self.system.now()
     }
 
-    /// How far the system's clock is behind, as far as is known.
+    /// The known lag of the system clock.
     #[must_use]
     pub fn behind(&self) -> Duration {
         let system = self.system();
@@ -119,7 +120,7 @@ mod tests {
         assert_eq!(clock.now(), began.plus(2 * HOUR), "it does not stand");
         clock.is_told(Some(began.plus(10 * HOUR)));
         assert_eq!(clock.now(), began.plus(10 * HOUR));
-        // What was heard can be taken back, what was proven can't.
+        // A reported time can be withdrawn, but a proven one cannot.
         clock.is_told(None);
         assert_eq!(clock.now(), began.plus(2 * HOUR));
     }

@@ -45,7 +45,7 @@ impl File for RealFile {
                 spend(CostUnit::FileByte, read);
                 Ok(read)
             }
-            // A file system that can't say whether it would wait might wait: the caller takes the slow way.
+            // If the file system can't tell whether it would block, assume so: the caller takes the slow path.
             Err(Errno::AGAIN | Errno::OPNOTSUPP | Errno::NOSYS | Errno::INTR) => Err(io::ErrorKind::WouldBlock.into()),
             Err(error) => Err(error.into()),
         }
@@ -73,7 +73,7 @@ impl File for RealFile {
 
     fn start_writeback(&self, offset: u64, len: u64) {
         if let Some(len) = NonZeroU64::new(len) {
-            // A hint: where it is not understood, the final sync writes everything.
+            // Only a hint: where it is unsupported, the final sync writes everything.
             let _ = rustix::fs::fadvise(&self.0, offset, Some(len), Advice::DontNeed);
         }
     }
@@ -132,7 +132,7 @@ impl FileSystem for RealDisk {
         let mut entries = Vec::new();
         for entry in fs::read_dir(path)? {
             let entry = entry?;
-            // Portolan writes no name that is not UTF-8; such a one is someone else's.
+            // Portolan writes only UTF-8 names, so this file is not ours.
             let Ok(name) = entry.file_name().into_string() else { continue };
             let metadata = match entry.metadata() {
                 Ok(metadata) => metadata,

@@ -11,8 +11,8 @@ pub struct RealEntropy;
 impl Entropy for RealEntropy {
     fn fill(&self, out: &mut [u8]) {
         if let Err(error) = SysRng.try_fill_bytes(out) {
-            // Keys and session ids made of anything else could be guessed: better no node than such a node. On Linux
-            // this can only happen where the call is forbidden altogether.
+            // Keys and session IDs from any other source could be guessed, so abort. On Linux this happens only if the
+            // call is forbidden altogether.
             tracing::error!(%error, "the operating system's random number generator failed");
             std::process::abort();
         }

@@ -1,4 +1,4 @@
-//! A disk for tests: the real one, with calls counted and the failures a test asks for.
+//! A disk for tests: the real one, with call counters and fault injection.
 #![allow(missing_docs, clippy::unwrap_used, clippy::new_without_default, reason = "for tests only")]
 
 use std::io;
@@ -58,7 +58,7 @@ struct FaultyFile {
 }
 
 impl Faulty {
-    /// From the `after`-th such call on a path that contains `about` on, every one fails with `kind`.
+    /// Makes every such call on a path that contains `about` fail with `kind`, after `after` successful ones.
     pub fn fail(&self, call: Call, about: &str, after: u64, kind: io::ErrorKind) {
         self.0.faults.lock().unwrap().push(Fault { call, about: about.into(), after, kind });
     }
@@ -196,7 +196,7 @@ impl FileSystem for Faulty {
     }
 }
 
-/// Bytes of all files below a folder. One that goes meanwhile has none.
+/// Returns the total size of the files below a folder. A file removed meanwhile counts as zero.
 fn used(folder: &Path) -> u64 {
     let Ok(entries) = std::fs::read_dir(folder) else { return 0 };
     let sizes = entries.flatten().map(|entry| match entry.metadata() {

@@ -1,5 +1,5 @@
-//! Whom TLS connections out of this process believe when they were given certificates: who is vouched for by one of them, and
-//! who shows one of them. State: those certificates.
+//! Server verification for outbound TLS with configured certificates. It accepts a server that one of them has signed,
+//! or that presents one of them. State: those certificates.
 
 use std::sync::Arc;
 
@@ -10,18 +10,18 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-/// The usual certificate a server signs for itself (`openssl req -x509`) says that it is an authority's. No server may show
-/// such a one, by the rules of the web; but who was given that very certificate knows whose it is.
+/// A verifier that also accepts pinned certificates. A typical self-signed certificate (`openssl req -x509`) is marked
+/// as a CA, which web PKI forbids for a server; a client configured with that exact certificate can still trust it.
 #[derive(Debug)]
 struct Given {
     usual: Arc<WebPkiServerVerifier>,
     given: Vec<CertificateDer<'static>>,
 }
 
-/// Believes what `roots` or the certificates `given` vouch for, and servers that show one of `given`.
+/// Returns a verifier that trusts `roots` and `given` as CAs, and servers that present one of `given`.
 ///
 /// # Errors
-/// For people: why these can't vouch for anybody.
+/// A message for the user if the certificates are unusable.
 pub fn believing(
     mut roots: RootCertStore,
     given: Vec<CertificateDer<'static>>,
@@ -44,7 +44,8 @@ impl ServerCertVerifier for Given {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let usual = self.usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
-        // Nobody vouches for it, or it is an authority's (one of the others). Its time was looked at before that, its name was not.
+        // The issuer is unknown, or it is a CA certificate (reported as `Other`). Its validity period was already
+        // checked, but its name was not.
         let unvouched = [CertificateError::UnknownIssuer, CertificateError::BadSignature];
         if let Err(Error::InvalidCertificate(why)) = &usual
             && (unvouched.contains(why) || matches!(why, CertificateError::Other(_)))
@@ -109,7 +110,7 @@ mod tests {
             // The same key and name do not make it the same certificate.
             (&twin, &own, "a.test", in_time, false),
             (&leaf, &own, "a.test", in_time, false),
-            // An authority vouches for others as ever.
+            // A CA still signs for other servers.
             (&own, &leaf, "a.test", in_time, true),
         ] {
             let verifier =

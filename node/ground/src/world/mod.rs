@@ -1,7 +1,7 @@
-//! The real world behind the seams: disk, clock, randomness, and requests to others.
+//! The real implementations of the I/O traits: disk, clock, randomness and outbound requests.
 //!
-//! Nothing else in the node asks the operating system for these. The room holds no state of its own: what a crash loses
-//! is what the caller did not sync.
+//! Nothing else in the node asks the operating system for these. The module has no state of its own: a crash loses only
+//! what the caller did not sync.
 
 #[cfg(any(test, feature = "testing"))]
 pub mod certificates;

@@ -1,6 +1,6 @@
-//! Names and connections, as a seam: what a name means is an input, and so is who is at an address.
+//! The I/O trait for name resolution and connections.
 //!
-//! The two are apart, so that who connects can look at an address first, and then connects to that very address.
+//! The two are separate, so that a caller can check an address and then connect to exactly that address.
 
 use std::fmt::Debug;
 use std::io;
@@ -9,31 +9,31 @@ use std::pin::Pin;
 
 use tokio::net::TcpStream;
 
-/// Addresses on their way.
+/// A pending name lookup.
 pub type Resolving<'a> = Pin<Box<dyn Future<Output = io::Result<Vec<IpAddr>>> + Send + 'a>>;
 
-/// A connection on its way.
+/// A pending connection.
 pub type Connecting<'a> = Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send + 'a>>;
 
 /// The network a node is in.
 pub trait Network: Debug + Send + Sync + 'static {
-    /// The addresses of a name, the best first.
+    /// Resolves a name to its addresses, best first.
     ///
     /// # Errors
-    /// What the system's resolver says.
+    /// Any error of the system's resolver.
     fn resolve<'a>(&'a self, name: &'a str) -> Resolving<'a>;
 
-    /// Connects to this address and no other.
+    /// Connects to exactly this address.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Any error of the operating system.
     fn connect(&self, to: SocketAddr) -> Connecting<'_>;
 }
 
-/// A socket that sends datagrams to this address and no other.
+/// Returns a UDP socket connected to this address.
 ///
 /// # Errors
-/// What the operating system says.
+/// Any error of the operating system.
 pub async fn datagrams_to(to: SocketAddr) -> io::Result<tokio::net::UdpSocket> {
     let any = if to.is_ipv4() { IpAddr::from([0; 4]) } else { IpAddr::from([0; 16]) };
     let socket = tokio::net::UdpSocket::bind((any, 0)).await?;
@@ -41,7 +41,7 @@ pub async fn datagrams_to(to: SocketAddr) -> io::Result<tokio::net::UdpSocket> {
     Ok(socket)
 }
 
-/// The network of this machine, names resolved as its other programs resolve them.
+/// This machine's network, with the system's resolver.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealNetwork;
 

@@ -1,7 +1,7 @@
-//! HTTP out of this process, as a seam.
+//! The I/O trait for outbound HTTP.
 //!
-//! One request is one connection: who calls out here (the command line, now and then) has no use for a pool. Everything
-//! is bounded: the time to connect, the time for the whole answer, and its size. State: none but the trusted roots.
+//! Each request uses its own connection, because the callers (the command line, occasionally) need no pool. The connect
+//! time, the total time and the response size are all bounded. The only state is the trusted roots.
 
 use std::convert::Infallible;
 use std::fmt::Debug;
@@ -34,7 +34,7 @@ use crate::egress::{Duplex, EgressTarget, OutboundProxy, ProxyServer};
 /// The wait for the addresses that decide between the proxy and a direct connection.
 const LOOKUP: Duration = Duration::from_secs(5);
 
-/// Where a request goes.
+/// The destination of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Destination {
     /// HTTP in clear text.
@@ -65,46 +65,46 @@ impl Destination {
     }
 }
 
-/// What a request may use.
+/// The limits of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutboundLimits {
-    /// Time until the connection stands, TLS included.
+    /// The connect timeout, including TLS.
     pub connect: Duration,
-    /// Time until the whole answer is here, connecting included.
+    /// The timeout for the whole response, including connecting.
     pub total: Duration,
-    /// Most bytes the body of the answer may have.
+    /// The maximum size of the response body in bytes.
     pub body: usize,
 }
 
-/// Why there is no answer.
+/// The reason a request got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum OutboundError {
-    /// Nobody there, or not for us.
+    /// The connection failed or was refused.
     #[error("can't connect")]
     Connect(#[source] io::Error),
-    /// The other side could not prove who it is, or speaks no TLS.
+    /// The server could not prove its identity, or does not use TLS.
     #[error("no TLS connection")]
     Tls(#[source] io::Error),
-    /// It took too long.
+    /// The request timed out.
     #[error("no answer within {0:?}")]
     Late(Duration),
-    /// The answer is larger than it may be.
+    /// The response exceeds the size limit.
     #[error("the answer is larger than {0} bytes")]
     TooLarge(usize),
-    /// What came is no HTTP, or ended too early.
+    /// The response is not HTTP, or is truncated.
     #[error("the answer is not complete")]
     Broken(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// The answer to a request, on its way.
+/// A pending response.
 pub type Answered<'a> = Pin<Box<dyn Future<Output = Result<Response<Bytes>, OutboundError>> + Send + 'a>>;
 
-/// Who can send requests.
+/// An HTTP client.
 pub trait OutboundHttp: Debug + Send + Sync + 'static {
-    /// Sends `request`, whose URI is a path, and waits for the whole answer. Redirects are not followed.
+    /// Sends `request`, whose URI is a path, and waits for the whole response. Redirects are not followed.
     ///
     /// # Errors
-    /// [`OutboundError`]; whether the other side acted on the request is then not known.
+    /// [`OutboundError`]; it is then unknown whether the server acted on the request.
     fn request<'a>(&'a self, to: &'a Destination, request: Request<Bytes>, bounds: OutboundLimits) -> Answered<'a>;
 
     /// The same for bodies of any length. The body of a successful answer goes to `pieces` if that is given. By default
@@ -143,12 +143,12 @@ impl Body for ChannelBody {
     }
 }
 
-/// Whose certificates are believed.
+/// The trusted CA certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrustedRoots {
-    /// Those the operating system believes.
+    /// Those that the operating system trusts.
     System,
-    /// These certificates, PEM, and those signed by one of them, and no others.
+    /// Only these PEM certificates, and those signed by one of them.
     Only(Vec<u8>),
 }
 
@@ -158,12 +158,12 @@ pub struct HttpClient {
     trust: TrustedRoots,
     proxy: Option<OutboundProxy>,
     private_is_direct: bool,
-    /// Made when the first request wants it.
+    /// Built on first use.
     tls: OnceLock<Arc<ClientConfig>>,
 }
 
 impl HttpClient {
-    /// A client that believes certificates as `trust` says.
+    /// Creates a client that trusts `trust`.
     #[must_use]
     pub const fn new(trust: TrustedRoots) -> Self {
         Self { trust, proxy: None, private_is_direct: false, tls: OnceLock::new() }
@@ -190,7 +190,7 @@ impl HttpClient {
         proxy.checked_server_for(to, &[], async { lookup.await.ok().and_then(Result::ok).unwrap_or_default() }).await
     }
 
-    /// The roots are read when a request wants them: most go to a socket of this machine.
+    /// Loads the roots on first use, as most requests go to a local socket.
     fn tls(&self) -> Result<TlsConnector, OutboundError> {
         if let Some(config) = self.tls.get() {
             return Ok(TlsConnector::from(Arc::clone(config)));
@@ -279,7 +279,7 @@ impl HttpClient {
             }
             whole(response, bounds.body).await
         });
-        // No task of its own drives the connection: it is driven while the answer is waited for, and ends with it.
+        // The connection has no task of its own: it is driven while the response is awaited, and ends with it.
         tokio::select! {
             answer = &mut answer => answer,
             _ = &mut connection => answer.await,
@@ -343,7 +343,7 @@ mod tests {
     const BOUNDS: OutboundLimits =
         OutboundLimits { connect: Duration::from_secs(5), total: Duration::from_secs(5), body: 64 };
 
-    /// One connection, answered with `answer` once the head of the request is there; gives back what was sent.
+    /// Serves one connection, sending `answer` after the request head. Also returns the request as sent.
     async fn exchange(answer: &str, bounds: OutboundLimits) -> (Result<Response<Bytes>, OutboundError>, String) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();

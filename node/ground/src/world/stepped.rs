@@ -1,4 +1,4 @@
-//! A clock for tests: it stands until it is stepped, and whoever sleeps on it steps it.
+//! A clock for tests that advances only when it is stepped or slept on.
 #![allow(missing_docs, clippy::unwrap_used, clippy::new_without_default, reason = "for tests only")]
 
 use std::sync::Arc;

@@ -1,11 +1,11 @@
-//! Waiting in tests, for what nobody announces.
+//! Polling in tests, for conditions without a notification.
 
 use std::time::Duration;
 
-/// Longest wait: far beyond what any of these take, so that only what never comes fails.
+/// The timeout, far longer than any expected wait, so that only a condition that never holds fails.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Returns once `condition` holds, which is looked at every few milliseconds; panics when it never does.
+/// Polls `condition` every few milliseconds until it holds; panics on timeout.
 pub async fn until(what: &str, condition: impl Fn() -> bool) {
     let mut looks = tokio::time::interval(Duration::from_millis(5));
     let seen = tokio::time::timeout(PATIENCE, async {

@@ -1,8 +1,8 @@
-//! Credentials in, principal out; and tokens for those who ask.
+//! Authentication: turns credentials into principals, and issues tokens.
 //!
-//! Who there is, and the generation of each account, is asked of the [`Directory`] at every request, so what ends there
-//! ends here at once. State: the token key is a setting of the store, read once at start. What is known of passwords that were
-//! checked (`checked`), guesses and sessions are in memory, bounded.
+//! Every request reads the account and its generation from the [`Directory`], so a change there takes effect at once.
+//! State: the token key is a store setting, read once at start. The cache of checked passwords (`checked`), the guess
+//! counts and the sessions are in memory and bounded.
 
 mod by_password;
 mod carried;
@@ -42,28 +42,28 @@ pub use lasting::CheckedCaller;
 /// The audience of our tokens, and the `service` of the challenge.
 pub const SERVICE: &str = "portolan";
 
-/// Minutes after which an unused session of a browser is over, unless it is set otherwise.
+/// The default idle timeout of a browser session, in minutes.
 const SESSION_MINUTES: i64 = 60;
 
 const TOKEN_KEY_SETTING: &str = "auth.token-key.1";
 
-/// Why credentials did not make a principal.
+/// The reason authentication failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthError {
-    /// Wrong name or password, or a token that is not ours, expired, or older than the account's last change. Which of
-    /// these is not said.
+    /// Wrong name or password, or a token that is not ours, expired, or older than the account's last change. The error
+    /// does not reveal which.
     #[error("these credentials are not valid or have expired: log in again")]
     Invalid,
     /// Too many passwords are being checked at the moment.
     #[error("too many log-ins at the same moment: try again shortly")]
     Busy,
-    /// Too many log-ins failed: the next one is looked at after so long.
+    /// Too many logins failed; the next is accepted after this delay.
     #[error("too many log-ins failed: try again in {} s", .0.as_secs().max(1))]
     Slow(Duration),
     /// The account could not be read.
     #[error(transparent)]
     Meta(#[from] MetaError),
-    /// The administrator's account could not be made.
+    /// The administrator's account could not be created.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
 }
@@ -73,41 +73,41 @@ pub enum AuthError {
 pub struct IssuedToken {
     /// The token.
     pub token: String,
-    /// How long it is good.
+    /// Its lifetime.
     pub expires_in: Duration,
-    /// Since when.
+    /// Its time of issue.
     pub issued_at: Timestamp,
 }
 
-/// How long things are good.
+/// The lifetimes and limits of authentication.
 #[derive(Clone, Copy, Debug)]
 pub struct AuthRules {
-    /// A token.
+    /// The lifetime of a token.
     pub token_ttl: Duration,
-    /// A verified password, until it is hashed again.
+    /// The time a verified password is cached before it is hashed again.
     pub cache_ttl: Duration,
-    /// Passwords checked at the same time.
+    /// The maximum number of concurrent password checks.
     pub password_checks: usize,
 }
 
-/// What an authenticator is made of.
+/// The dependencies of an authenticator.
 #[derive(Debug)]
 pub struct OpenAuth {
     /// Holds the settings.
     pub store: Arc<Store>,
-    /// Who there is.
+    /// The accounts.
     pub directory: Arc<Directory>,
-    /// Time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Keys, salts, passwords.
+    /// Randomness for keys, salts and passwords.
     pub entropy: Arc<dyn Entropy>,
-    /// Where passwords are checked.
+    /// The scope in which passwords are checked.
     pub tasks: TaskScope,
-    /// How long things are good.
+    /// The lifetimes and limits.
     pub rules: AuthRules,
 }
 
-/// Turns credentials into principals. One a node.
+/// Turns credentials into principals. One per node.
 #[derive(Debug)]
 pub struct Authenticator {
     pub(super) parts: OpenAuth,
@@ -126,9 +126,9 @@ pub struct Authenticator {
 }
 
 impl Authenticator {
-    /// Reads the token key, or makes it, and sees to it that there is an administrator. `password` is what the operator
-    /// set in the environment: it becomes the administrator's password if it is not already, which ends every token and
-    /// session of before. Returns a password when one was made up: it is shown once and kept nowhere.
+    /// Reads or creates the token key, and ensures that there is an administrator. `password` comes from the operator's
+    /// environment. If it differs from the administrator's password it replaces that, which ends all earlier tokens and
+    /// sessions. Returns the password if one was generated; it is shown once and not stored.
     ///
     /// # Errors
     /// [`AuthError::Meta`], [`AuthError::Directory`].
@@ -162,7 +162,7 @@ impl Authenticator {
         let directory = &self.parts.directory;
         let admin = directory.read(|book| book.user_by_id(USER_ADMIN).cloned());
         if !self.parts.store.meta().membership().is_founder() {
-            // The mesh has its administrators; who sits at this machine has its socket.
+            // The mesh has its own administrators, and the local operator has the socket.
             return Ok(None);
         }
         let stored = self.verifier_of(admin.as_ref()).await?;
@@ -179,7 +179,7 @@ impl Authenticator {
             }
         };
         if made_up.is_none() && password::check_rules(&password).is_err() {
-            // Whoever has such an account is not kept from starting: what was taken before is taken.
+            // An existing account does not block the start: a password that was accepted before is still accepted.
             if !is_there {
                 let why = format!("PORTOLAN_ADMIN_PASSWORD is refused: {WeakPassword}");
                 return Err(DirectoryError::Invalid(why).into());
@@ -216,10 +216,10 @@ impl Authenticator {
         Key::new(&bytes).ok_or_else(|| damaged("a key of this process").into())
     }
 
-    /// Who is asking. `party`: the address, or the network, the request came from.
+    /// Authenticates a request. `party` is the client's address or network.
     ///
     /// # Errors
-    /// [`AuthError::Invalid`] for credentials that were shown and are wrong; nothing shown is the anonymous principal.
+    /// [`AuthError::Invalid`] for wrong credentials. A request without credentials gets the anonymous principal.
     pub async fn authenticate(
         &self,
         credentials: &ClientCredentials,
@@ -310,8 +310,8 @@ impl Authenticator {
         found.ok_or(AuthError::Invalid)
     }
 
-    /// Somebody who was promoted since the log-in may be at a site where no administrator logs in. The built-in one is
-    /// never promoted, and the operator's tokens name it at any site.
+    /// Whether a user's login stays valid. A user promoted since the login may be at a site where administrators may
+    /// not log in. The built-in administrator is never promoted, and the operator's tokens name it at any site.
     fn stays_logged_in(&self, book: &DirectorySnapshot, user: &UserEntry) -> bool {
         !user.is.administrator || user.is_built_in() || self.site().is_none_or(|site| site.takes_keys_of(book, user))
     }
@@ -327,8 +327,8 @@ impl Authenticator {
         Principal { generation: robot.stamp(), ..principal }
     }
 
-    /// Whether the account is still as it was when its credentials were checked. Tokens, sessions and this site's word to
-    /// another site all ask this, so that none of them outlives a password that changed during the request.
+    /// Whether the account is unchanged since its credentials were checked. Tokens, sessions and vouching to another
+    /// site all check this, so that none outlives a password that changed during the request.
     fn is_unchanged(&self, principal: &Principal) -> bool {
         let (checked, now) = (principal.generation, self.parts.clock.now());
         let lasts = |delegation: &Delegation| {
@@ -340,7 +340,7 @@ impl Authenticator {
         self.parts.directory.read(|book| match principal.kind {
             PrincipalKind::Anonymous | PrincipalKind::Operator => true,
             PrincipalKind::User(id) => live_user(book, id).is_some_and(|user| {
-                // An authority's word stands for an administrator at any site.
+                // An authority may vouch for an administrator at any site.
                 let is_vouched = principal.via.credential == Credential::Site;
                 user.stamp() == checked && (is_vouched || self.stays_logged_in(book, user))
             }),
@@ -348,11 +348,12 @@ impl Authenticator {
         })
     }
 
-    /// A token for `principal`, limited to `scopes`, which the gate granted. The token is no more than a limit: what
-    /// its bearer may do is asked again at each use, so a right that ends, ends for its tokens too.
+    /// Issues a token for `principal`, limited to the `scopes` that the authorizer granted. The token is only an upper
+    /// bound: permissions are checked again at each use, so a revoked right also ends for existing tokens.
     ///
     /// # Errors
-    /// [`AuthError::Invalid`] for one who shows a token: tokens make no tokens; and for an account that is no more.
+    /// [`AuthError::Invalid`] if the caller presented a token, as tokens cannot issue tokens, or if the account no
+    /// longer exists.
     pub fn issue(&self, principal: &Principal, scopes: Vec<TokenScope>) -> Result<IssuedToken, AuthError> {
         if let Some(pass) = &principal.pass {
             // The pass is its own token, so that none outlives the scan.
@@ -394,13 +395,13 @@ impl Authenticator {
         self.passes.clone()
     }
 
-    /// How long a token of this node is good at most.
+    /// The maximum lifetime of this node's tokens.
     #[must_use]
     pub const fn token_ttl(&self) -> Duration {
         self.parts.rules.token_ttl
     }
 
-    /// Begins a session of a browser for a person who showed a password or came from a provider; `None` for anyone else.
+    /// Starts a browser session for a user who logged in by password or through a provider; `None` for anyone else.
     #[must_use]
     pub fn begin_session(&self, principal: &Principal) -> Option<ClientSecret> {
         let PrincipalKind::User(id) = principal.kind else { return None };
@@ -416,23 +417,23 @@ impl Authenticator {
         self.sessions.end(&carried::session_name(id));
     }
 
-    /// What a browser has to show beside its cookie when it changes something.
+    /// Returns the CSRF token that a browser must send with its cookie for any change.
     #[must_use]
     pub fn second_token(&self, session: &ClientSecret) -> String {
         self.sessions.second_token(&carried::session_name(session))
     }
 
-    /// Whether it shows that.
+    /// Whether the presented CSRF token is the session's.
     #[must_use]
     pub fn is_second_token(&self, session: &ClientSecret, shown: &str) -> bool {
         self.sessions.is_second_token(&carried::session_name(session), shown)
     }
 
-    /// What is to be kept of a new password, in the form [`crate::directory::DirectoryDraft::set_verifier`] takes.
-    /// Costs what checking one costs.
+    /// Hashes a new password into the verifier that [`crate::directory::DirectoryDraft::set_verifier`] takes. Costs as
+    /// much as a password check.
     ///
     /// # Errors
-    /// [`AuthError::Busy`] when too many wait already, of `party` or of all; [`AuthError::Meta`].
+    /// [`AuthError::Busy`] if too many requests are queued, for `party` or in total; [`AuthError::Meta`].
     pub async fn new_verifier(&self, password: &ClientSecret, party: Option<IpAddr>) -> Result<Vec<u8>, AuthError> {
         let (entropy, password) = (Arc::clone(&self.parts.entropy), password.clone());
         let turn = self.line.turn((party, "".into())).await.map_err(|Full| AuthError::Busy)?;
@@ -440,7 +441,7 @@ impl Authenticator {
         postcard::to_stdvec(&verifier).map_err(|_| damaged("a password verifier").into())
     }
 
-    /// Whether this is a person's password: asked before it is changed.
+    /// Checks a user's current password before it is changed.
     ///
     /// # Errors
     /// As [`Authenticator::authenticate`] for a wrong one.
@@ -457,7 +458,8 @@ impl Authenticator {
         if found.kind() == PrincipalKind::User(user) { Ok(()) } else { Err(AuthError::Invalid) }
     }
 
-    /// Whether this is a person's password now: asked by who sets another for them. Failures are not counted.
+    /// Whether this is a user's current password, for a caller that sets a new one for that user. Failures are not
+    /// counted.
     ///
     /// # Errors
     /// As [`Authenticator::new_verifier`].
@@ -473,7 +475,7 @@ impl Authenticator {
         self.verify(verifier, password, Some(turn)).await
     }
 
-    /// A new secret for a robot, and what its record keeps of it.
+    /// Generates a robot secret, and returns it with the hash that its record stores.
     #[must_use]
     pub fn new_robot_secret(&self) -> (ClientSecret, [u8; 32]) {
         let secret = password::robot_secret(&*self.parts.entropy);
@@ -481,7 +483,7 @@ impl Authenticator {
         (secret, kept)
     }
 
-    /// What a robot's record keeps of a secret that somebody chose. A short one costs what a password costs.
+    /// Returns the stored form of a user-chosen robot secret. A short one costs as much as a password.
     ///
     /// # Errors
     /// As [`Authenticator::new_verifier`].
@@ -510,7 +512,7 @@ impl Authenticator {
         self.hashing(turn, move || verifier.matches(&password)).await
     }
 
-    /// Hashes a password. The turn lasts as long as that does, also when whoever asked has gone.
+    /// Hashes a password. The permit is held until hashing ends, even if the caller has gone.
     async fn hashing<T: Send + 'static>(
         &self,
         turn: Option<OwnedSemaphorePermit>,
@@ -525,7 +527,7 @@ impl Authenticator {
     }
 }
 
-/// What a robot's record keeps of a long secret, such as the 256 random bits of one that is made here.
+/// Returns the stored form of a long robot secret, such as a generated one with 256 random bits.
 #[must_use]
 pub fn robot_secret_kept(secret: &ClientSecret) -> [u8; 32] {
     Sha256::digest(secret.reveal().as_bytes()).into()
@@ -552,7 +554,7 @@ pub fn full_name(book: &DirectorySnapshot, robot: &RobotEntry) -> String {
     }
 }
 
-/// What follows the prefix in a name by which a robot may log in.
+/// Strips the robot prefix from a login name.
 fn robot_name<'n>(book: &DirectorySnapshot, name: &'n str) -> Option<&'n str> {
     name.strip_prefix(book.robot_prefix().as_str())
 }

@@ -1,4 +1,4 @@
-//! Stories of the authenticator: who is let in, for how long, and what ends it.
+//! Tests of the authenticator: accepted credentials, their lifetime, and their revocation.
 
 use protocol::ProjectName;
 use protocol::record::governed::{Entity, MemberKey, Robot, User};
@@ -19,7 +19,7 @@ use storage::uploads::testing::Yard;
 const PASSWORD: &str = "Correct horse 1";
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// An authenticator and the directory it asks.
+/// An authenticator and its directory.
 struct House {
     auth: Authenticator,
     directory: Arc<Directory>,
@@ -54,7 +54,7 @@ impl House {
         self.yard.clock.now()
     }
 
-    /// A person whose password is [`PASSWORD`].
+    /// Creates a user whose password is [`PASSWORD`].
     async fn person(&self, name: &str) -> u32 {
         let verifier = self.auth.new_verifier(&ClientSecret::new(PASSWORD), None).await.unwrap();
         let profile = Profile { email: format!("{name}@example.org"), ..Profile::default() };
@@ -102,7 +102,7 @@ impl House {
         self.enter(credentials).await.is_some()
     }
 
-    /// Every way in that someone with a password or secret can open: it itself, a token, and for people a session.
+    /// Returns all credentials that a password or secret yields: itself, a token, and for users a session.
     async fn ways(&self, name: &str, secret: &str) -> Vec<ClientCredentials> {
         let shown = basic(name, secret);
         let principal = self.enter(&shown).await.unwrap();
@@ -142,7 +142,7 @@ async fn an_unknown_name_costs_a_hash_too() {
     let auth = &house.auth;
     let id = house.person("ann").await;
     house.change(|draft| draft.set_disabled(id, true)).await;
-    // The one turn is taken: whoever needs a hash has to wait for it, known name or not.
+    // The only permit is held, so every login that needs a hash waits, whether its name is known or not.
     let turn = auth.line.hold();
     for (name, password) in [(ADMIN, "wrong"), ("nobody", "wrong"), ("ann", PASSWORD)] {
         let credentials = basic(name, password);
@@ -165,7 +165,7 @@ async fn old_passwords_at_one_address_keep_nobody_out() {
     let house = House::new().await;
     house.person("ann").await;
     let enter = async |name: &str, password: &str| house.auth.authenticate(&basic(name, password), address(1)).await;
-    // Each machine tries for ever: of other accounts, of hers, and of robots.
+    // Each machine keeps trying: other accounts, hers, and robots.
     for round in 0..40 {
         for machine in 0..3 {
             for name in [format!("ci{machine}"), "ann".into(), "robot$ci".into()] {
@@ -241,7 +241,7 @@ async fn guesses_are_held_and_whose_password_was_right_before_is_not() {
     };
     let seconds = Duration::from_secs;
     assert_eq!(held("ann", PASSWORD).await, (true, seconds(0)));
-    // Too long ago to be taken for it, and yet no guess.
+    // The cache entry has expired, but the password still does not count as a guess.
     house.yard.clock.step(rules().cache_ttl);
     for name in ["ann", "nobody"] {
         while house.auth.failures().begin(name, address(1), time()).is_ok() {}
@@ -369,7 +369,7 @@ async fn a_new_password_and_the_end_of_an_account_close_every_way() {
     let ways = house.ways("ann", "another").await;
     house.change(|draft| draft.delete_user(id)).await;
     assert_eq!(house.open_ways(&ways).await, [false; 3]);
-    // Another person of that name is another person.
+    // A new user with the same name is a different account.
     assert_ne!(house.person("ann").await, id);
     assert_eq!(house.open_ways(&ways).await, [false; 3]);
 }
@@ -462,7 +462,7 @@ async fn wrong_robot_secrets_are_told_nothing_and_counted() {
     let house = House::new().await;
     let (_, name, secret) = house.robot(None, None).await;
     let right = secret.reveal();
-    // What is compared are hashes of one length, in constant time: how much of a guess is right shows nowhere.
+    // Hashes of equal length are compared in constant time, so a partly correct guess reveals nothing.
     let long = format!("{right}x");
     for guess in ["x", &right[1..], &right[..right.len() - 1], long.as_str(), &right.to_lowercase()] {
         let outcome = house.auth.authenticate(&basic(&name, guess), address(1)).await;
@@ -544,7 +544,7 @@ async fn rights_that_end_end_for_those_who_are_logged_in() {
         house.gate.allows(&by_token, action, &repository) && by_token.scope_allows(action, &repository)
     };
     assert!(may(RepositoryAction::Push).await);
-    // Taken out of the group: the token is good still, and opens nothing (CVE-2025-23208).
+    // After removal from the group the token is still valid, but grants nothing (CVE-2025-23208).
     house.change(|draft| draft.set_group_members(crew, [].into())).await;
     assert!(!may(RepositoryAction::Push).await && !may(RepositoryAction::Pull).await);
     let id = house.change(|draft| draft.add_member(&shop, &key(Entity::User(ann)), roles::MAINTAINER)).await;
@@ -589,7 +589,7 @@ async fn nobody_gives_a_robot_what_they_have_not() {
     for permission in roles::PROJECT_VOCABULARY {
         assert!(gives(PrincipalKind::User(ann), *permission, "shop"), "its administrator gives {permission}");
     }
-    // What is open to all is nobody's to keep for later.
+    // Public access cannot be kept for later.
     let public = crate::directory::ProjectChange { public: Some(true), ..Default::default() };
     house.change(|draft| draft.change_project(&bank, &public)).await;
     assert!(house.directory.read(|book| rights::allows(
@@ -609,7 +609,7 @@ async fn who_was_logged_in_is_not_another_who_has_the_same_id() {
     let (bens, cranes) = (house.ways("ben", PASSWORD).await, house.ways(&name, secret.reveal()).await);
     let mesh_wide =
         |book: &DirectorySnapshot, kind, name| Topic { scope: book.mesh_wide(), kind, key: RecordKey::named(name) };
-    // Another site made others with these ids, and earlier: by them the ids mean those.
+    // Another site created other accounts with these IDs earlier, so the IDs now refer to those.
     let (created, generation) = (Timestamp(1), 1);
     let ann = User { id: ben, generation, created, administrator: true, ..User::default() };
     let topic = house.directory.read(|book| mesh_wide(book, RecordKind::USER, "ann"));

@@ -1,28 +1,30 @@
-//! How fast passwords may be guessed. Pure: time comes in. State: one bounded map a node.
+//! Rate limits on password guesses. Pure: the time is an input. State: one bounded map per node.
 //!
-//! Counted are guesses: passwords that nobody showed for this account before ([`super::checked`]). Whoever shows an old one
-//! again and again guesses nothing, and a right one is no guess either, so neither slows anybody. An address alone is
-//! never held against anyone: behind a proxy it is everybody's.
+//! Only guesses count: passwords not presented for this account before ([`super::checked`]). Neither a repeated old
+//! password nor a right one is a guess, so neither slows anyone down. An address alone is never limited, because behind
+//! a proxy all clients share it.
 //!
-//! What holds against guessing: for one account, one address has 20 guesses and then one each 5 s, which makes 740 in the
-//! first hour and 720 in each that follows; all addresses together have 100 and then one each 2 s, which makes 1,900 and
-//! 1,800. A guess takes its place when it begins, so sending many at once gains nothing. One address can't take more
-//! than half of what an account has, so that its owner is let in from elsewhere within seconds.
+//! The limits per account: one address has 20 guesses and then one every 5 s, which makes 740 in the first hour and 720
+//! in each later one; all addresses together have 100 and then one every 2 s, which makes 1,900 and 1,800. A guess
+//! counts when it begins, so sending many at once gains nothing. One address can't use more than half of an account's
+//! budget, so its owner can log in from elsewhere within seconds.
 //!
-//! An owner whose password was right at an address before does not wait there. That shows a guesser at the same address that
-//! a guess which has to wait is wrong, so it ends after 100 such guesses, until none has come for 15 minutes.
+//! An owner whose password was right at an address before does not wait there. This tells an attacker at the same
+//! address that any delayed guess is wrong, so the exemption ends after 100 such guesses, until none has come for 15
+//! minutes.
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Entries kept at most, besides one for each account that exists.
+/// The maximum number of entries, besides one for each existing account.
 const MOST: usize = 65_536;
-/// After so long without a guess, all is forgotten.
+/// The time without a guess after which a count is forgotten.
 const FORGOTTEN: Duration = Duration::from_secs(15 * 60);
-/// How often in a minute one account at one address hears again that what it shows is wrong; after that it is told to come back.
+/// The number of rejections of a repeated wrong password per minute, account and address; after that the client is told
+/// to retry later.
 const ANSWERS: (u32, Duration) = (5, Duration::from_secs(60));
-/// Guesses at one account that may come too early from one address, before everybody there waits for a turn.
+/// The number of early guesses at one account from one address after which every client there must wait.
 pub(super) const EARLY_GUESSES: u32 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -31,14 +33,14 @@ enum Key {
     Both([u8; 16], IpAddr),
     /// Guesses at an account.
     Account([u8; 16]),
-    /// Wrong answers to those who named this account at this address.
+    /// Rejections for this account at this address.
     Answers([u8; 16], Option<IpAddr>),
     /// Guesses at an account that came too early from an address.
     Early([u8; 16], Option<IpAddr>),
 }
 
 impl Key {
-    /// Guesses that may come at once, and the time between two after those.
+    /// Returns the burst size, and the interval between guesses after it.
     const fn pace(self) -> (u32, Duration) {
         match self {
             Self::Both(..) => (20, Duration::from_secs(5)),
@@ -52,12 +54,12 @@ impl Key {
 #[derive(Clone, Copy, Debug)]
 struct Count {
     count: u32,
-    /// When the last guess began; of answers, when the first was given.
+    /// The start of the last guess; for rejections, the time of the first.
     last: Duration,
     until: Duration,
 }
 
-/// What is remembered of guesses.
+/// The guess counts.
 #[derive(Debug, Default)]
 pub(super) struct Backoff {
     counts: HashMap<Key, Count>,
@@ -78,7 +80,7 @@ fn keys(account: &str, address: Option<IpAddr>) -> impl Iterator<Item = Key> + C
 }
 
 impl Backoff {
-    /// Notes that an account exists, so that a flood of invented names can't push its counts out.
+    /// Marks an account as existing, so that a flood of invented names can't evict its counts.
     pub(super) fn protect(&mut self, account: &str) {
         self.protected.insert(short(account));
     }
@@ -86,7 +88,7 @@ impl Backoff {
     /// Begins a guess at `now`.
     ///
     /// # Errors
-    /// How long it has to wait, when it is too early.
+    /// The remaining wait, if it is too early.
     pub(super) fn begin(&mut self, account: &str, address: Option<IpAddr>, now: Duration) -> Result<(), Duration> {
         let keys = keys(account, address);
         let waits = keys.clone().filter_map(|key| self.counts.get(&key)?.until.checked_sub(now));
@@ -118,7 +120,7 @@ impl Backoff {
         self.counts.get(&key).is_some_and(|early| early.count >= most && now.saturating_sub(early.last) <= period)
     }
 
-    /// What began at `begun` was no guess: the password was right, or known to be wrong.
+    /// Uncounts the attempt that began at `begun`, because the password was right or already known to be wrong.
     pub(super) fn take_back(&mut self, account: &str, address: Option<IpAddr>, begun: Duration) {
         for key in keys(account, address) {
             let Some(entry) = self.counts.get_mut(&key) else { continue };
@@ -129,8 +131,8 @@ impl Backoff {
         }
     }
 
-    /// Counts a wrong answer; how long whoever asked is told to stay away, when there were too many. It is for those alone
-    /// who are wrong again: nobody else is asked to wait.
+    /// Counts a rejection, and returns a retry delay if there were too many. This affects only clients that repeat a
+    /// wrong password.
     pub(super) fn answer(&mut self, account: &str, address: Option<IpAddr>, now: Duration) -> Option<Duration> {
         let key = Key::Answers(short(account), address);
         let (free, period) = key.pace();

@@ -1,11 +1,11 @@
-//! Passwords that were checked, and what came of it, so that the same one costs no second hash. State: two bounded maps a
-//! node, in memory.
+//! A cache of password check results, so that a repeated password costs no second hash. State: two bounded in-memory
+//! maps per node.
 //!
-//! What stands there is an HMAC under a key that lives as long as the process, over the account in its generation and the
-//! password: no password, and no hash that could be tried offline. A password that was right is taken without hashing for
-//! `auth.credential_cache`; after that it is hashed again, but where it was right its owner does not wait among guessers. One that
-//! was wrong is answered at once where it was shown before. Elsewhere it costs a hash again, so that nobody learns from
-//! the time of an answer what others have tried; but it is no new guess.
+//! Each key is an HMAC over the account, its generation and the password, under a per-process key, so the cache holds
+//! no password and no hash that could be attacked offline. A right password is accepted without hashing for
+//! `auth.credential_cache`. After that it is hashed again, but its owner does not wait among guessers at addresses
+//! where it was right. A wrong password is rejected at once at an address where it was presented before. Elsewhere it
+//! is hashed again, so that timing does not reveal what others have tried, but it does not count as a new guess.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -15,17 +15,18 @@ use super::ClientSecret;
 use super::token::Key;
 use crate::directory::{RobotEntry, UserEntry};
 
-/// Passwords remembered at most, of each kind.
+/// The maximum number of entries in each map.
 const MOST: usize = 65_536;
-/// How long one is known to be wrong after it was shown last.
+/// The time a wrong password stays cached after it was last presented.
 const WRONG: Duration = Duration::from_secs(60 * 60);
 
-/// The same for the password of a directory, where it can become right without a change here. Showing it does not add time.
+/// The same for a directory password, which can become right without a change here. Presenting it again does not extend
+/// the time.
 const WRONG_FOR_NOW: Duration = Duration::from_secs(5);
 
 type Mark = [u8; 32];
 
-/// What a name and a password are remembered by.
+/// The cache keys of a name and password.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Marks {
     right: Mark,
@@ -34,7 +35,7 @@ pub(super) struct Marks {
 }
 
 impl Marks {
-    /// Those of a password for a name, which may be nobody's, shown at an address.
+    /// Computes the keys for a password presented at an address, under a name that need not exist.
     pub(super) fn new(
         key: &Key,
         name: &str,
@@ -70,7 +71,7 @@ impl Marks {
         party: Option<IpAddr>,
     ) -> Self {
         let mark = |kind: u8, party: Ipv6Addr| {
-            // Lengths are fixed but the last, and the name's is told: no two make one message.
+            // All lengths but the last are fixed or encoded, so the message is unambiguous.
             let mut message = Vec::with_capacity(64 + name.len() + password.reveal().len());
             message.push(kind);
             message.extend_from_slice(&party.octets());
@@ -91,16 +92,16 @@ impl Marks {
     }
 }
 
-/// What is known of a password.
+/// The cached result for a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Known {
     /// It is right.
     Right,
-    /// It was right, too long ago to be taken for it.
+    /// It was right, but the entry has expired.
     WasRight,
-    /// It is wrong, and was shown here before.
+    /// It is wrong, and was presented at this address before.
     Wrong,
-    /// Nothing.
+    /// Not cached.
     Nothing,
 }
 
@@ -111,7 +112,7 @@ struct Wrong {
     is_brief: bool,
 }
 
-/// See the module.
+/// The cache of right and wrong passwords.
 #[derive(Debug, Default)]
 pub(super) struct Checked {
     right: HashMap<Mark, Duration>,
@@ -119,7 +120,7 @@ pub(super) struct Checked {
 }
 
 impl Checked {
-    /// What is known of a password that is shown now.
+    /// Looks up a presented password.
     pub(super) fn find(&mut self, marks: &Marks, now: Duration) -> Known {
         match self.right.get(&marks.right) {
             Some(until) if *until > now => return Known::Right,
@@ -137,7 +138,7 @@ impl Checked {
         if is_wrong { Known::Wrong } else { Known::Nothing }
     }
 
-    /// Notes that a password was right: to be taken for it for `ttl`. With none nothing is remembered.
+    /// Caches a right password for `ttl`. A zero `ttl` caches nothing.
     pub(super) fn was_right(&mut self, marks: &Marks, ttl: Duration, now: Duration) {
         if !ttl.is_zero() {
             make_room(&mut self.right, |until| *until);
@@ -145,7 +146,7 @@ impl Checked {
         }
     }
 
-    /// Notes that a password known to be right was taken at one more address.
+    /// Records that a cached right password was accepted at another address.
     pub(super) fn was_taken_here(&mut self, marks: &Marks) {
         if let Some(until) = self.right.get(&marks.right).copied() {
             make_room(&mut self.right, |until| *until);
@@ -158,18 +159,19 @@ impl Checked {
         self.right.contains_key(&marks.here)
     }
 
-    /// Whether a password counts as wrong only because this site had nothing to check it by.
+    /// Whether a password counts as wrong only because this site had no verifier for it.
     pub(super) fn is_unsure(&self, marks: &Marks) -> bool {
         self.wrong.get(&marks.here).is_some_and(|wrong| !wrong.is_sure)
     }
 
-    /// Has a password checked again, as a new guess.
+    /// Evicts a wrong password, so that it is checked again as a new guess.
     pub(super) fn forget_wrong(&mut self, marks: &Marks) {
         self.wrong.remove(&marks.here);
         self.wrong.remove(&marks.wrong_anywhere);
     }
 
-    /// Notes that a password was wrong; whether it was a new guess. `is_sure`: it stays so as long as the account is as it is.
+    /// Caches a wrong password, and returns whether it was a new guess. `is_sure` means it stays wrong while the
+    /// account is unchanged.
     pub(super) fn was_wrong(&mut self, marks: &Marks, is_sure: bool, now: Duration) -> bool {
         let was_known = self.wrong.get(&marks.wrong_anywhere).is_some_and(|wrong| wrong.until > now);
         let until = now + WRONG;
@@ -180,7 +182,7 @@ impl Checked {
         !was_known
     }
 
-    /// Notes that a directory refused a password, so that a client which repeats it at once does not lock the account there.
+    /// Briefly caches a directory's rejection, so that a client that retries at once does not lock the account there.
     pub(super) fn was_wrong_for_now(&mut self, marks: &Marks, now: Duration) {
         self.right.remove(&marks.right);
         make_room(&mut self.wrong, |wrong| wrong.until);
@@ -188,7 +190,7 @@ impl Checked {
     }
 }
 
-/// When a map is full, the half that ends first goes.
+/// Evicts the half of a full map that expires first.
 fn make_room<V>(map: &mut HashMap<Mark, V>, until: impl Fn(&V) -> Duration) {
     if map.len() < MOST {
         return;

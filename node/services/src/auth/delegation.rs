@@ -9,17 +9,17 @@ use protocol::record::governed::{AccessKey, KeyAccess};
 use super::{Principal, PrincipalKind, RepositoryAction};
 use crate::directory::DirectorySnapshot;
 
-/// What a principal was admitted by, if not by the account's own secret.
+/// The credential that authenticated a principal, if not the account's own secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Delegation {
-    /// An access key of the person, with its id.
+    /// An access key of the user, with its ID.
     Key(u32, Arc<AccessKey>),
     /// A workload trust: its id, and the time of its last change.
     Workload(u32, Timestamp),
 }
 
 impl Delegation {
-    /// Names it in a registry token.
+    /// Returns its identifier in a registry token.
     pub(super) fn mark(&self) -> String {
         match self {
             Self::Key(id, key) => format!("{id}.{}", key.created.0),
@@ -53,13 +53,13 @@ impl Principal {
         }
     }
 
-    /// What its access key can do at most; `None` if it showed none.
+    /// The maximum access of its access key; `None` if it presented none.
     #[must_use]
     pub fn key_access(&self) -> Option<KeyAccess> {
         self.key().map(|key| key.access)
     }
 
-    /// Whether its access key, if it showed one, leaves room for an action in the project with this scope.
+    /// Whether its access key, if it presented one, allows an action in the project with this scope.
     pub(crate) fn key_allows(&self, action: RepositoryAction, project: impl FnOnce() -> Option<ScopeId>) -> bool {
         let needed = match action {
             RepositoryAction::Pull => KeyAccess::Pull,
@@ -72,7 +72,7 @@ impl Principal {
         })
     }
 
-    /// Whether it showed a key for some projects only.
+    /// Whether it presented a key that is limited to some projects.
     pub(super) fn is_limited_to_projects(&self) -> bool {
         self.key().is_some_and(|key| !key.projects.is_empty())
     }

@@ -13,14 +13,14 @@ use serde_json::{Map, Value};
 
 pub(crate) use keys::KeySet;
 
-/// The most bytes of a token. An ID token with 200 group ids has about 11,000.
+/// The maximum size of a token in bytes. An ID token with 200 group IDs has about 11,000.
 const MAX_TOKEN: usize = 128 * 1024;
-/// How far the clocks of an issuer and of this site may differ: five minutes, and the time of the request.
+/// The allowed clock skew between an issuer and this site: five minutes, plus the time of the request.
 const LEEWAY: Duration = Duration::from_secs(330);
-/// The most characters of a token's own text that a message repeats.
+/// The maximum number of a token's characters quoted in a message.
 const MAX_QUOTED: usize = 200;
 
-/// Why a token is refused.
+/// The reason a token is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum JwtError {
     #[error("it is no signed JWT, which has three parts in base64url with dots between them")]
@@ -94,7 +94,7 @@ fn list(prefix: &str, object: &Map<String, Value>, lines: &mut Vec<String>) {
     }
 }
 
-/// A text of another party for a message: short, and on one line.
+/// Shortens untrusted text to one line for a message.
 pub(crate) fn quoted(text: &str) -> String {
     text.chars().take(MAX_QUOTED).map(|c| if crate::directory::is_hidden(c) { ' ' } else { c }).collect()
 }
@@ -106,7 +106,7 @@ pub(crate) struct Jwt<'t> {
     signature: Vec<u8>,
     algorithm: String,
     key_id: Option<String>,
-    /// Anybody can have written these until [`Jwt::verify`] has passed.
+    /// The claims, which are untrusted until [`Jwt::verify`] has passed.
     pub(crate) claims: JwtClaims,
 }
 

@@ -1,9 +1,8 @@
-//! Who shows a name with a password, or with the secret of a robot.
+//! Authentication by name and password, or by robot secret.
 //!
-//! The answer to a wrong one takes the same work whether there is such an account or not: a person's password is
-//! hashed, or known as wrong, under any name a person could have; a robot's secret is compared with that of a robot or
-//! of none. A short secret of a robot could be guessed, so it takes the way of a password: the same hash, the same
-//! limits on guesses.
+//! Rejecting wrong credentials takes the same work whether or not the account exists. A password is hashed, or found
+//! cached as wrong, for any name a user could have; a robot secret is compared with a robot's or with a dummy. A short
+//! robot secret could be guessed, so it is treated as a password, with the same hash and the same limits on guesses.
 
 use std::net::IpAddr;
 use std::sync::{MutexGuard, PoisonError};
@@ -22,8 +21,8 @@ use crate::auth::{ClientSecret, Principal};
 use crate::directory::{DirectoryLogin, DirectorySnapshot, RobotEntry, UserEntry, may_name_a_person};
 use storage::meta::Credential;
 
-/// How long a log-in is held where another guess came first, before its client is told to come back. Most clients give up
-/// after 15 s, and few of them try again by themselves.
+/// The longest time a login waits behind another guess before its client is told to retry. Most clients give up after
+/// 15 s, and few retry by themselves.
 const HELD: Duration = Duration::from_secs(10);
 
 impl Authenticator {
@@ -33,14 +32,14 @@ impl Authenticator {
         password: &ClientSecret,
         party: Option<IpAddr>,
     ) -> Result<Principal, AuthError> {
-        // An empty password is never a password (CVE-2017-14623), and a huge one is work for us alone.
+        // An empty password is never valid (CVE-2017-14623), and a huge one only costs us work.
         if password.reveal().is_empty() || password.reveal().len() > password::MAX_LEN {
             return Err(AuthError::Invalid);
         }
         if let Some(robot) = self.by_robot_secret(name, password, self.parts.clock.now()) {
             return Ok(robot);
         }
-        // Under some prefixes a person's name may be a robot's, too: neither shuts the other out.
+        // Under some prefixes a user and a robot may share a name; neither locks the other out.
         let mut claims = self
             .parts
             .directory
@@ -61,7 +60,7 @@ impl Authenticator {
         Err(refusal.unwrap_or_else(|| self.wrong_again(name, party)))
     }
 
-    /// The log-in as that of a person; `None`: only a robot can have this name.
+    /// Interprets the login as a user's; `None` if only a robot can have this name.
     fn as_person(
         &self,
         book: &DirectorySnapshot,
@@ -77,19 +76,19 @@ impl Authenticator {
         let may_be_robot = user.is_none() && robot_name(book, name).is_some();
         if let Some(login) = book.directory_login(name).filter(|_| !may_be_robot && name.len() <= password::MAX_LEN) {
             let name = login.login.to_lowercase();
-            // People of one name in two directories share their count of guesses, and nothing else.
+            // Users of the same name in two directories share their count of guesses, and nothing else.
             let whose = format!("{:?}/{name}", login.directory);
             let marks = Marks::new(&self.checked_key, &whose, login.user.as_ref(), password, party);
             return Some(Claim { name, marks, account: Account::Directory(login) });
         }
-        // However it is spelled, it is one account to guess at. The same folding as in the lookup: with another, two
-        // spellings would share a count only when there is no such account.
+        // All spellings count as one account. Use the same case folding as the lookup; otherwise two spellings would
+        // share a count only when the account does not exist.
         let name = name.to_ascii_lowercase();
         let marks = Marks::new(&self.checked_key, &name, user.as_ref(), password, party);
         Some(Claim { name, marks, account: Account::Person(user) })
     }
 
-    /// The log-in as that of a robot with a short secret; `None`: the form of the name or of the secret rules that out.
+    /// Interprets the login as a robot's with a short secret; `None` if the form of the name or secret rules that out.
     fn as_robot(
         &self,
         book: &DirectorySnapshot,
@@ -99,7 +98,7 @@ impl Authenticator {
     ) -> Option<Claim> {
         let name = robot_name(book, name).filter(|_| password::is_short_secret(secret))?;
         let robot = book.robot_of(name).and_then(|robot| live_robot(book, robot.is.is.id, self.parts.clock.now()));
-        // People are counted under names in lower case, so this is none of theirs.
+        // Users are counted under lower-case names, so this cannot collide with theirs.
         let name = format!("ROBOT {name}");
         let marks = Marks::of_robot(&self.checked_key, &name, robot, secret, party);
         Some(Claim { name, marks, account: Account::Robot(robot.cloned()) })
@@ -158,7 +157,7 @@ impl Authenticator {
         self.unchanged(&claim.account).map_or(Checking::Wrong, Checking::Right)
     }
 
-    /// Hashes a password, unless somebody else's log-in has brought out meanwhile whether it is right.
+    /// Hashes a password, unless a concurrent login has already shown whether it is right.
     async fn hash(
         &self,
         claim: &Claim,
@@ -204,7 +203,7 @@ impl Authenticator {
         Ok(Checking::Right(principal))
     }
 
-    /// Has a directory check a password, or the verifier that was kept of it.
+    /// Checks a password against a directory, or against its stored verifier.
     async fn ask_directory(
         &self,
         login: &DirectoryLogin,
@@ -259,7 +258,7 @@ impl Authenticator {
         })
     }
 
-    /// The robot whose name and long secret these are. The work is the same when there is none of this name.
+    /// Authenticates a robot by name and long secret. Does the same work if no robot has this name.
     fn by_robot_secret(&self, name: &str, secret: &ClientSecret, now: Timestamp) -> Option<Principal> {
         self.parts.directory.read(|book| {
             let robot = book.robot_of(robot_name(book, name)?);
@@ -270,7 +269,7 @@ impl Authenticator {
         })
     }
 
-    /// Waits until a password that nobody showed for this account may be tried; gives back when that was.
+    /// Waits until a new guess at this account is allowed, and returns that time.
     async fn begin_guess(&self, name: &str, party: Option<IpAddr>) -> Result<Duration, AuthError> {
         let mut held = Duration::ZERO;
         loop {
@@ -285,7 +284,7 @@ impl Authenticator {
         }
     }
 
-    /// The answer to what is wrong without a hash.
+    /// Returns the error for credentials that are known to be wrong without hashing.
     fn wrong_again(&self, name: &str, party: Option<IpAddr>) -> AuthError {
         let wait = self.failures().answer(name, party, self.parts.clock.monotonic());
         wait.map_or(AuthError::Invalid, AuthError::Slow)
@@ -303,7 +302,7 @@ impl Authenticator {
         self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// As if nobody had failed yet.
+    /// Clears all recorded failures.
     #[cfg(any(test, feature = "testing"))]
     pub fn forget_failures(&self) {
         *self.failures() = Backoff::default();
@@ -318,7 +317,7 @@ enum Account {
     Robot(Option<RobotEntry>),
 }
 
-/// One reading of a log-in.
+/// One interpretation of a login.
 struct Claim {
     /// The name under which guesses are counted.
     name: String,
@@ -326,11 +325,11 @@ struct Claim {
     account: Account,
 }
 
-/// What came of a password.
+/// The result of a password check.
 #[derive(Debug)]
 enum Checking {
     Right(Principal),
-    /// Wrong, and nobody showed it before.
+    /// Wrong, and not presented before.
     Guessed,
     Wrong,
 }

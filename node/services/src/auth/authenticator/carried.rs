@@ -10,15 +10,15 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use super::{Authenticator, IssuedToken};
 use crate::auth::ClientSecret;
 
-/// Stands between a token and what it carries.
+/// The separator between a token and its encrypted credentials.
 const SEPARATOR: char = '~';
 
-/// A token without what it carries.
+/// Returns a token without its encrypted credentials.
 pub(super) fn bare(token: &str) -> &str {
     token.split_once(SEPARATOR).map_or(token, |(token, _)| token)
 }
 
-/// The name of a session, without what its cookie carries.
+/// Returns a session's name: its cookie without the encrypted credentials.
 pub(super) fn session_name(cookie: &ClientSecret) -> ClientSecret {
     ClientSecret::new(bare(cookie.reveal()))
 }
@@ -43,7 +43,8 @@ impl Authenticator {
         }
     }
 
-    /// What a token or cookie carries, as the value of an `Authorization` header. The caller has checked its bare part.
+    /// Decrypts the credentials in a token or cookie into an `Authorization` header value. The caller must have checked
+    /// its bare part.
     #[must_use]
     pub fn carried(&self, token: &ClientSecret) -> Option<String> {
         let (token, sealed) = token.reveal().split_once(SEPARATOR)?;

@@ -1,4 +1,4 @@
-//! Who shows an access key or the token of a workload. Both are decided in memory, at once.
+//! Authentication by access key or workload token. Both are checked in memory, without waiting.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -12,11 +12,11 @@ use crate::auth::workload::{self, UnknownIssuerKeys};
 use crate::auth::{ClientCredentials, ClientSecret, Principal};
 use storage::meta::Credential;
 
-/// How a generated key begins, so that scanners of repositories can find a leaked one.
+/// The prefix of a generated key, so that secret scanners can find a leaked one.
 const KEY_PREFIX: &str = "ptl_key_";
 /// The characters after that: 256 bits.
 const KEY_RANDOM: usize = 43;
-/// The fewest characters of a key that somebody chooses. Every site has its plain hash.
+/// The minimum length of a user-chosen key, because every site has its plain hash.
 pub(crate) const SHORTEST_KEY: usize = 32;
 
 /// A new access key.
@@ -84,7 +84,7 @@ impl Authenticator {
         })
     }
 
-    /// The person whom an authority admitted after a log-in at a provider, if the account is still the same.
+    /// Returns the user that an authority admitted after a provider login, if the account is unchanged.
     pub(crate) fn by_provider(&self, user: u32, stamp: u64) -> Option<Principal> {
         self.parts.directory.read(|book| {
             let user = live_user(book, user).filter(|user| user.stamp() == stamp && user.is.outside.is_some())?;

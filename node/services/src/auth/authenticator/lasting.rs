@@ -1,4 +1,4 @@
-//! Callers whose answers last, such as event streams: whether their credentials still hold.
+//! Revalidation of credentials during long-lived responses, such as event streams.
 
 use super::{Authenticator, carried};
 use crate::auth::{ClientCredentials, ClientSecret, Principal};
@@ -25,7 +25,7 @@ impl CheckedCaller {
 }
 
 impl Authenticator {
-    /// Whether the account is unchanged, and its session not over. Asking does not keep a session alive.
+    /// Whether the account is unchanged and its session still open. This check does not keep a session alive.
     #[must_use]
     pub fn still_holds(&self, caller: &CheckedCaller) -> bool {
         let is_open = |name| self.sessions.is_open(name, self.session_timeout(), self.parts.clock.monotonic());

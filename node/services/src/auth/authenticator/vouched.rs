@@ -1,5 +1,5 @@
-//! Who is asking, from one site to another: an account is named by its id and by what stands for its generation, so
-//! that one that changed since, or another under the same id, is not taken for it.
+//! Forwarding of a caller's identity between sites. An account is named by its ID and generation stamp, so that a
+//! changed account, or another with the same ID, is not mistaken for it.
 
 use super::{AuthError, Authenticator, live_robot, live_user};
 use crate::auth::{Principal, PrincipalKind};
@@ -7,7 +7,8 @@ use crate::mesh::forward::VouchedPrincipal;
 use storage::meta::Credential;
 
 impl Authenticator {
-    /// A principal as this site names it to others; `None` for nobody, and for one who shows less than the account itself.
+    /// Returns the form in which this site vouches for a principal; `None` if it is anonymous or its credentials cover
+    /// less than the whole account.
     #[must_use]
     pub fn named(&self, principal: &Principal) -> Option<VouchedPrincipal> {
         if !principal.scope_allows_administration() || !self.is_unchanged(principal) {
@@ -21,7 +22,7 @@ impl Authenticator {
         }
     }
 
-    /// Whom another site names. That its word counts is the caller's to know.
+    /// Resolves a principal that another site vouches for. The caller must check that this site is trusted to do so.
     pub(super) fn by_word(&self, said: VouchedPrincipal) -> Result<Principal, AuthError> {
         let now = self.parts.clock.now();
         let found = self.parts.directory.read(|book| match said {

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::{JwtError, quoted};
 
-/// The most keys of one issuer.
+/// The maximum number of keys per issuer.
 const MAX_KEYS: usize = 64;
 /// The members of a key that a check needs.
 const MEMBERS: [&str; 8] = ["kty", "kid", "alg", "crv", "n", "e", "x", "y"];

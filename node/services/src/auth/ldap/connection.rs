@@ -17,39 +17,39 @@ use crate::auth::ClientSecret;
 use ground::workers::TaskScope;
 use ground::world::Network;
 
-/// A server that has not answered after so long gets the next one as a rival.
+/// The delay before the next server is tried in parallel.
 const HEAD_START: Duration = Duration::from_millis(250);
-/// The most addresses of one name that are tried. The name of a domain stands for all its controllers.
+/// The maximum number of addresses tried per name. A domain's name resolves to all its controllers.
 const MAX_ADDRESSES: usize = 8;
 
 pub(super) const SUCCESS: u32 = 0;
 pub(super) const INVALID_CREDENTIALS: u32 = 49;
 
-/// What connections are made with.
+/// The dependencies for opening connections.
 #[derive(Clone, Debug)]
 pub struct LdapTransport {
-    /// Names and sockets.
+    /// Name resolution and sockets.
     pub network: Arc<dyn Network>,
-    /// Time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Where connections are served.
+    /// The scope in which connections run.
     pub tasks: TaskScope,
 }
 
-/// Everything needed to ask one directory.
+/// Everything needed to query one directory.
 #[derive(Clone, Debug)]
 pub struct LdapAccess {
     /// Its settings.
     pub directory: LdapDirectory,
     /// The password of its search account; empty for anonymous searches.
     pub password: ClientSecret,
-    /// Whom to trust.
+    /// The TLS configuration, with the trusted CAs.
     pub tls: Arc<ClientConfig>,
     /// The server that answered last.
     pub preferred: Option<LdapServer>,
-    /// How long one step may take.
+    /// The timeout for one step.
     pub patience: Duration,
-    /// What connections are made with.
+    /// The dependencies for opening connections.
     pub transport: LdapTransport,
 }
 
@@ -79,7 +79,7 @@ impl LdapAccess {
         }
     }
 
-    /// Connects to the server that is ready first. Each gets a head start, so that a healthy one has no rivals.
+    /// Connects to the first server that is ready. Each gets a head start, so that a healthy one is the only one tried.
     pub(super) async fn connect(self: &Arc<Self>, servers: &[LdapServer]) -> Result<LdapConnection, LdapFailure> {
         let (attempts, mut outcomes) = mpsc::channel(1);
         let (mut waiting, mut failures) = (servers.iter(), Vec::new());
@@ -187,7 +187,7 @@ impl LdapConnection {
         }
     }
 
-    /// Searches for at most so many entries.
+    /// Searches for at most `most` entries.
     pub(super) async fn search(
         &mut self,
         access: &LdapAccess,
@@ -210,7 +210,7 @@ impl LdapConnection {
     }
 }
 
-/// A result code with its meaning and the server's own words.
+/// Formats a result code with its meaning and the server's message.
 pub(super) fn in_words(result: &LdapResult) -> String {
     let meaning = match result.rc {
         1 => "operations error (Active Directory says this to anonymous searches: set --bind-dn)",

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use ldap3::{ResultEntry, SearchEntry};
 
-/// What a search returned about one entry.
+/// One entry of a search result.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LdapEntry {
     pub(super) dn: String,
-    /// The place of the connection that returned it, in its session.
+    /// The index, in its session, of the connection that returned it.
     pub(super) connection: usize,
     attributes: BTreeMap<String, Vec<Vec<u8>>>,
 }

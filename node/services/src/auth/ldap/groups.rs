@@ -1,5 +1,5 @@
-//! The groups of a person. They are found by climbing from member to group, one search for each level. That works alike on
-//! Active Directory and on `OpenLDAP`, with or without `memberOf`, and uses only indexed attributes.
+//! Resolves a user's groups by climbing from member to group, with one search per level. This works on both Active
+//! Directory and `OpenLDAP`, with or without `memberOf`, and uses only indexed attributes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,13 +12,13 @@ use super::session::LdapSearch;
 use super::{LdapFailure, LdapPerson, LdapSession, enclosed};
 use crate::directory::dn::{depth_below, group_base, normal_dn};
 
-/// The most levels of groups within groups.
+/// The maximum nesting depth of groups.
 const MAX_DEPTH: usize = 16;
-/// The most groups of one person.
+/// The maximum number of groups per user.
 const MAX_GROUPS: i32 = 5000;
-/// The most members that one filter asks about.
+/// The maximum number of members in one filter.
 const IN_ONE_FILTER: usize = 100;
-/// The most searches whose results a refresh remembers.
+/// The maximum number of search results that a refresh caches.
 const MAX_REMEMBERED: usize = 10_000;
 
 /// A group in a directory.
@@ -35,7 +35,8 @@ pub struct LdapGroup {
 /// A group that a search found, and whether it passes the directory's group filter.
 type FoundGroups = Vec<(LdapGroup, bool)>;
 
-/// The groups above groups, by the hash of the filter that found them. Colleagues share them, so a refresh asks once.
+/// A cache of parent groups, keyed by the hash of the filter that found them. Users share parents, so a refresh queries
+/// each once.
 #[derive(Debug, Default)]
 pub struct GroupParents(BTreeMap<[u8; 32], FoundGroups>);
 
@@ -135,7 +136,7 @@ impl LdapSession {
         }
         let filter = format!("(&(objectClass=*){})", enclosed(&self.directory().group_filter));
         let Some(group) = self.search_groups(Some(dn), &filter, 1).await?.pop() else { return Ok(None) };
-        // A server understands more spellings than mappings do, and a mapping in such a one has no members.
+        // A server accepts more spellings of a DN than mappings do, and a mapping with such a spelling has no members.
         if normal_dn(&group.dn) != normal_dn(dn) {
             self.note(format!("write {dn} as the directory does: {}", group.dn));
             return Ok(None);
@@ -143,7 +144,7 @@ impl LdapSession {
         Ok(Some(group))
     }
 
-    /// At most so many groups whose short names contain a text, or are that text.
+    /// Returns at most `most` groups whose short names contain or equal a text.
     pub async fn groups_called(&mut self, name: &str, whole: bool, most: i32) -> Result<Vec<LdapGroup>, LdapFailure> {
         let classes = ["group", "groupOfNames", "groupOfUniqueNames", "posixGroup", "groupOfURLs"];
         let filter = Some(enclosed(&self.directory().group_filter)).filter(|filter| !filter.is_empty());
@@ -153,7 +154,7 @@ impl LdapSession {
         self.search_groups(None, &format!("(&({}={pattern}){kind})", self.group_name_attribute()), most).await
     }
 
-    /// Searches where the groups are, or reads the one entry `at`.
+    /// Searches the group base, or reads the single entry `at`.
     async fn search_groups(
         &mut self,
         at: Option<&str>,
@@ -172,7 +173,7 @@ impl LdapSession {
     }
 }
 
-/// Whether a group lies where groups are to be looked for. Without a base of their own, they may be anywhere.
+/// Whether a group is within the group search base and scope. Without a group base, it may be anywhere.
 fn is_in_reach(directory: &LdapDirectory, dn: &str) -> bool {
     if directory.group_base_dn.is_empty() {
         return normal_dn(dn).is_some();

@@ -1,5 +1,5 @@
-//! The client for LDAP directories and Active Directory: connections, people, and their groups. It writes nothing. State: a
-//! [`LdapSession`] lives for one log-in, one test or one refresh.
+//! The read-only client for LDAP directories and Active Directory: connections, users and their groups. State: a
+//! [`LdapSession`] lives for one login, one test or one refresh.
 
 mod connection;
 mod entry;
@@ -14,12 +14,13 @@ pub use people::{LdapPerson, PasswordVerdict, name_attribute};
 pub use server::LdapServer;
 pub use session::LdapSession;
 
-/// Why a directory gave no usable answer, in words for its administrator. It never says anything about a person's standing.
+/// The reason a directory gave no usable answer, as a message for its administrator. It never implies anything about a
+/// user's account status.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct LdapFailure(pub String);
 
-/// A filter as people type it, in the parentheses that it may lack.
+/// Adds the enclosing parentheses to a filter if they are missing.
 #[must_use]
 pub fn enclosed(filter: &str) -> String {
     let filter = filter.trim();

@@ -1,4 +1,4 @@
-//! Finding a person in a directory, reading the state of their account, and checking their password.
+//! Finds a user in a directory, reads the account's state, and checks the password.
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use super::{LdapFailure, LdapGroup, LdapSession, enclosed};
 use crate::auth::ClientSecret;
 use crate::directory::{OutsidePerson, group_key};
 
-/// What a stable id begins with that is bytes rather than text.
+/// The prefix of a stable ID that is binary rather than text.
 const BINARY_ID: &str = "base64:";
 
-/// What is read of every person, beside the name, the id and the groups.
+/// The attributes read for every user, besides the name, the ID and the groups.
 const ATTRIBUTES: [&str; 15] = [
     "mail",
     "displayName",
@@ -37,19 +37,19 @@ const ATTRIBUTES: [&str; 15] = [
     "krbLastPwdChange",
 ];
 
-/// A person as a directory has them.
+/// A user in a directory.
 #[derive(Clone, Debug)]
 pub struct LdapPerson {
     /// The stable id.
     pub subject: String,
     /// The log-in name, as the directory spells it.
     pub login: String,
-    /// What the account's attributes say against a log-in.
+    /// The reason, from the account's attributes, to refuse a login.
     pub refused: Option<SourceRefusal>,
     pub(super) entry: LdapEntry,
 }
 
-/// What a directory says to a password.
+/// A directory's result for a password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PasswordVerdict {
     /// It is right.
@@ -67,7 +67,7 @@ impl LdapPerson {
         &self.entry.dn
     }
 
-    /// What Portolan keeps of the person, who is in these groups.
+    /// Returns the data that Portolan stores for this user, who is in these groups.
     #[must_use]
     pub fn described(&self, directory: &LdapDirectory, groups: &[LdapGroup]) -> OutsidePerson {
         let first = |names: &[&str]| names.iter().find_map(|name| self.entry.text(name));
@@ -139,7 +139,7 @@ impl LdapSession {
         Ok(self.only(found, login)?.filter(|person| person.subject == subject))
     }
 
-    /// At most so many people whose log-in names contain a text.
+    /// Returns at most `most` users whose login names contain a text.
     pub async fn people_like(&mut self, part: &str, most: i32) -> Result<Vec<LdapPerson>, LdapFailure> {
         let pattern = if part.is_empty() { "*".to_owned() } else { format!("*{}*", ldap_escape(part)) };
         let found = self.people(&format!("({}={pattern})", name_attribute(self)), most).await?;
@@ -168,7 +168,7 @@ impl LdapSession {
         found.pop().map(|entry| self.person(entry, login)).transpose()
     }
 
-    /// Of several names the one that is `wanted` counts.
+    /// Builds a user from an entry. Of several names, `wanted` is preferred.
     fn person(&self, entry: LdapEntry, wanted: &str) -> Result<LdapPerson, LdapFailure> {
         let lacks = |attribute: &str, flag: &str| {
             LdapFailure(format!("{} has no {attribute} that the search account may read: check {flag}", entry.dn))
@@ -183,10 +183,10 @@ impl LdapSession {
         Ok(LdapPerson { subject, login, refused, entry })
     }
 
-    /// Binds as the person, at the server that has them.
+    /// Binds as the user, at the server that returned the entry.
     ///
     /// # Errors
-    /// [`LdapFailure`] when the server can't say.
+    /// [`LdapFailure`] if the server cannot check the password.
     pub async fn check_password(
         &mut self,
         person: &LdapPerson,
@@ -196,14 +196,14 @@ impl LdapSession {
         if let Some(why) = person.refused.filter(|why| *why != SourceRefusal::Locked) {
             return Ok(PasswordVerdict::Refused(why));
         }
-        // Some servers take either for an anonymous bind, and report success.
+        // Some servers treat either as an anonymous bind, and report success.
         if password.reveal().is_empty() || person.dn().is_empty() {
             return Ok(PasswordVerdict::Wrong("an empty password is never sent".into()));
         }
         let access = Arc::clone(&self.access);
         let connection = self.connection(person.entry.connection)?;
         let result = connection.bind(&access, person.dn(), password.reveal()).await?;
-        // Nothing more is asked here: a server that stalls now must not turn a refusal into no answer.
+        // Send no further request: a server that stalls now must not turn a refusal into no answer.
         Ok(match (result.rc, person.refused) {
             (SUCCESS, _) => PasswordVerdict::Right,
             (INVALID_CREDENTIALS, None) => verdict_of(&result.text),
@@ -230,7 +230,7 @@ fn verdict_of(text: &str) -> PasswordVerdict {
     }
 }
 
-/// What the attributes of Active Directory, `OpenLDAP` and 389 Directory Server say against an account.
+/// Derives a login refusal from the attributes of Active Directory, `OpenLDAP` and 389 Directory Server.
 fn refusal(entry: &LdapEntry, now: Timestamp) -> Option<SourceRefusal> {
     /// Seconds from 1601, where Windows begins to count, to 1970.
     const WINDOWS_EPOCH: i64 = 11_644_473_600;
