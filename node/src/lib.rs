@@ -1,7 +1,7 @@
 //! A Portolan node: the HTTP server ([`http`]) and the wiring of all parts ([`app`]).
 //!
-//! The other rooms are in the crates below this folder, so that they compile side by side and a change rebuilds only what
-//! stands above it. They are re-exported here. `docs/architecture.md` gives their order.
+//! The other modules live in the crates below this folder, so that they compile in parallel and a change rebuilds only
+//! its dependents. They are re-exported here. `docs/architecture.md` gives their order.
 
 pub mod app;
 pub mod http;

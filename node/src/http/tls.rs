@@ -1,7 +1,7 @@
-//! TLS: certificate and key from files, read again when they change; and the server configuration for any source.
+//! TLS server configuration, and a certificate source that reloads its files when they change.
 //!
-//! At most once a second a handshake looks whether the files are others than before. A pair that can't be used (half
-//! written, key and certificate of different renewals) is logged and the old one stays in use.
+//! A handshake checks the files at most once a second. An unusable pair (half written, or key and certificate from
+//! different renewals) is logged and the old one stays in use.
 
 use std::fs;
 use std::io;
@@ -22,35 +22,34 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use crate::config::TlsConfig;
 use crate::https::{CertificateSource, Problem, Status, validity_of};
 
-/// How often the files are looked at, at most.
+/// Minimum interval between checks of the files.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Why there is no TLS.
+/// An error in setting up TLS.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file can't be read.
     #[error("{path} can't be read: {source}")]
     Read {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
-    /// A file holds no PEM of that kind.
+    /// A file contains no PEM item of the expected kind.
     #[error("{path} holds no {what} in PEM")]
     Pem {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// What was looked for.
+        /// The expected kind of item.
         what: &'static str,
     },
-    /// The two don't fit, or the key is of a kind that can't be used.
+    /// The key does not match the certificate, or its type is unsupported.
     #[error("certificate and key can't be used together: {0}")]
     Pair(#[from] rustls::Error),
 }
 
-/// What tells one version of a file from another: inode, length, and the time of the inode's last change. Not the time of
-/// modification, which copying tools preserve.
+/// Identifies a version of a file by inode, length and ctime. Copying tools preserve mtime, so it is not used.
 type Version = Option<(u64, u64, i64, i64)>;
 
 #[derive(Debug)]
@@ -58,7 +57,7 @@ struct Loaded {
     key: Arc<CertifiedKey>,
     seen: [Version; 2],
     looked: Duration,
-    /// Why the files can't be used as they are now.
+    /// The error of the last reload, if it failed.
     failure: Option<String>,
 }
 
@@ -71,7 +70,7 @@ struct Files {
     loaded: Mutex<Loaded>,
 }
 
-/// The certificate in the files of `tls`, which must be usable now.
+/// Returns a certificate source for the files of `tls`, which must be usable now.
 pub(super) fn files(tls: &TlsConfig, clock: Arc<dyn Clock>) -> Result<Arc<dyn CertificateSource>, TlsError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let seen = versions(tls);
@@ -80,7 +79,7 @@ pub(super) fn files(tls: &TlsConfig, clock: Arc<dyn Clock>) -> Result<Arc<dyn Ce
     Ok(Arc::new(Files { tls: tls.clone(), provider, clock, loaded }))
 }
 
-/// A server configuration that asks `certificates` at each handshake.
+/// Builds a server configuration that queries `certificates` at each handshake.
 ///
 /// # Errors
 /// [`TlsError::Pair`].
@@ -117,7 +116,7 @@ impl Files {
         if now.saturating_sub(loaded.looked) >= LOOK_EVERY {
             loaded.looked = now;
             let seen = versions(&self.tls);
-            // A failure can end while the files stay the same: the process may have been out of descriptors.
+            // Retry after a failure even if the files are unchanged: the process may have been out of file descriptors.
             if seen != loaded.seen || loaded.failure.is_some() {
                 loaded.seen = seen;
                 match load(&self.tls, &self.provider) {

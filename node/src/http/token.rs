@@ -1,8 +1,8 @@
 //! `/service/token`: tokens for registry clients.
 //!
-//! GET with Basic credentials or none, as Docker does it, and POST with an OAuth2 password grant. What is asked for is
-//! read leniently, since a token holds only what its bearer has a right to anyway; a token can't be used to get
-//! another, so none ever grows or outlives itself.
+//! Accepts GET with Basic credentials or none, as Docker sends it, and POST with an OAuth2 password grant. Requested
+//! scopes are parsed leniently, since a token only holds rights that its bearer has anyway. A token can't be exchanged
+//! for another, so its rights and lifetime never grow.
 
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
@@ -20,7 +20,7 @@ use super::router::CurrentRequest;
 use crate::auth::{ClientCredentials, ClientSecret, IssuedToken, Principal, RepositoryAction, TokenScope};
 use crate::policy::MAX_SCOPES;
 
-/// Longest form.
+/// Maximum size of a form body, in bytes.
 const MAX_FORM: usize = 16 * 1024;
 
 pub(super) async fn answer(mut current: CurrentRequest) -> Result<Response, Error> {
@@ -102,7 +102,7 @@ fn token(issued: &IssuedToken) -> Result<serde_json::Value, Error> {
     Ok(json!({ "token": issued.token, "access_token": issued.token, "expires_in": expires_in, "issued_at": at }))
 }
 
-/// An error as OAuth2 writes them (RFC 6749 5.2).
+/// Builds an OAuth2 error response (RFC 6749 5.2).
 fn refused(code: &'static str, why: &'static str) -> Response {
     secret_json(StatusCode::BAD_REQUEST, &json!({ "error": code, "error_description": why }))
 }
@@ -116,7 +116,7 @@ fn secret_json(status: StatusCode, value: &serde_json::Value) -> Response {
     response
 }
 
-/// Reads `scope` parameters, each of which may hold several, separated by spaces. What is no scope is left out.
+/// Parses `scope` parameters, each a space-separated list. Skips invalid scopes.
 fn scopes<'a>(parameters: impl Iterator<Item = &'a str>) -> Vec<TokenScope> {
     let words = parameters.flat_map(|text| text.split(' ')).filter(|word| !word.is_empty());
     words.take(MAX_SCOPES).filter_map(|word| word.parse().ok()).collect()

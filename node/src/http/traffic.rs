@@ -1,9 +1,9 @@
-//! What a connection is doing, so that one that does nothing can be told from one that is slow.
+//! Activity tracking for a connection, to distinguish a stalled one from a slow one.
 //!
-//! [`Traffic`] belongs to one connection: the server looks at it now and then ([`super::server`]), the connection's
-//! stream counts bytes into it, and each request leaves an [`Exchange`] in it for as long as its answer takes. Without
-//! it a client could hold streams open for ever by never reading, which neither HTTP/1.1 nor HTTP/2 servers notice by
-//! themselves: a body nobody reads is a body nobody polls.
+//! Each connection has one [`Traffic`]. The server samples it periodically ([`super::server`]), the stream adds its
+//! byte counts, and each request holds an [`Exchange`] until its response is sent. Without this a client could keep
+//! streams open forever by never reading. Neither HTTP/1.1 nor HTTP/2 servers detect that, because an unread body is
+//! never polled.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError};
@@ -15,7 +15,7 @@ use protocol::seam::Clock;
 use super::sendfile::PartQueue;
 use crate::telemetry::Metrics;
 
-/// One connection.
+/// Activity counters of one connection.
 #[derive(Debug)]
 pub struct Traffic {
     clock: Arc<dyn Clock>,
@@ -28,21 +28,21 @@ pub struct Traffic {
     pub(super) parts: OnceLock<PartQueue>,
 }
 
-/// What a look at a connection shows.
+/// A snapshot of a connection's activity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Look {
-    /// Grows with each byte either way.
+    /// Bytes transferred in both directions.
     pub moved: u64,
     /// Requests begun so far.
     pub requests: u64,
-    /// Requests whose answer is not wholly handed over.
+    /// Requests whose response is not yet fully handed to the connection.
     pub active: usize,
-    /// The longest time for which a response body was not asked for more.
+    /// The longest time that a response body has gone without being polled.
     pub unread: Duration,
 }
 
 impl Traffic {
-    /// A connection that just began.
+    /// Creates the counters for a new connection.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(Self {
@@ -56,12 +56,13 @@ impl Traffic {
         })
     }
 
-    /// Counts bytes that moved, either way.
+    /// Counts bytes transferred in either direction.
     pub fn moved(&self, bytes: usize) {
         self.moved.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// A request was answered before all of its body was read: the connection will end with input left.
+    /// Records that a request was answered before its body was fully read, so the connection will close with unread
+    /// input.
     pub fn leave_unread(&self) {
         self.unread.store(true, Ordering::Relaxed);
     }
@@ -72,12 +73,12 @@ impl Traffic {
         self.unread.load(Ordering::Relaxed)
     }
 
-    /// The bytes that have moved, and whether a request is being answered.
+    /// Returns the bytes transferred and whether a request is in flight.
     pub(super) fn progress(&self) -> (u64, bool) {
         (self.moved.load(Ordering::Relaxed), self.active.load(Ordering::Relaxed) > 0)
     }
 
-    /// How things stand.
+    /// Returns a snapshot of the activity.
     #[must_use]
     pub fn look(&self) -> Look {
         let now = self.now();
@@ -96,7 +97,7 @@ impl Traffic {
         u64::try_from(self.clock.monotonic().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// A request begins.
+    /// Records the start of a request.
     #[must_use]
     pub fn begin(self: &Arc<Self>, metrics: &Arc<Metrics>, request: &Arc<str>) -> Exchange {
         self.requests.fetch_add(1, Ordering::Relaxed);
@@ -112,34 +113,34 @@ impl Traffic {
     }
 }
 
-/// One request, until the last byte of its answer was handed to the connection.
+/// A request in flight, until the last byte of its response is handed to the connection.
 #[derive(Debug)]
 pub struct Exchange {
     traffic: Arc<Traffic>,
     metrics: Arc<Metrics>,
     request: Arc<str>,
-    /// When its body was last asked for bytes.
+    /// The time at which the response body was last polled.
     last: Option<Arc<AtomicU64>>,
     /// Whether it is a registry client's request, below `/v2/`.
     pub(super) is_content: bool,
 }
 
 impl Exchange {
-    /// From now on the answer's body is expected to be read.
+    /// Starts watching that the client reads the response body.
     pub fn watch(&mut self) {
         let last = Arc::new(AtomicU64::new(self.traffic.now()));
         self.traffic.sending.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&last));
         self.last = Some(last);
     }
 
-    /// The body was asked for more and has none yet: until it has, nobody can be said not to read.
+    /// Marks the body as polled but pending. Until it has data, the client does not count as stalled.
     pub fn owes(&self) {
         if let Some(last) = &self.last {
             last.store(u64::MAX, Ordering::Relaxed);
         }
     }
 
-    /// The body gave this many bytes.
+    /// Records bytes yielded by the body.
     pub fn sent(&self, bytes: usize) {
         let counter = if self.is_content { &self.metrics.content_out } else { &self.metrics.other_out };
         counter.inc_by(bytes as u64);

@@ -1,6 +1,6 @@
-//! Every state a power cut may leave, at every moment of some uploads: what was committed is whole, nothing has a name
-//! that is not its own, and whatever session comes back ends in the right bytes or not at all. And every first start that
-//! was killed: what the second one relies on survives a power cut.
+//! Power-cut tests at every point of several uploads: committed blobs are intact, every blob matches its digest, and a
+//! recovered session yields the right bytes or fails. Also kills a first start at every point, and checks that the
+//! state the second start relies on survives a power cut.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use ground::workers::TaskScope;
 use ground::world::RealEntropy;
 use ground::world::stepped::Stepped;
 
-/// Legal states looked at for each moment.
+/// Possible disk states checked per crash point.
 const STATES: usize = 12;
 
 struct Node {
@@ -58,7 +58,7 @@ impl Node {
         writer
     }
 
-    /// Every name holds its own bytes, and what was promised is among them.
+    /// Checks that every blob matches its digest, and that all acknowledged blobs exist.
     async fn check(&self, promised: &[(usize, Digest)], after: usize) {
         let (listed, more) = self.blobs.list(None, 1000).await.unwrap();
         assert!(!more);
@@ -78,11 +78,11 @@ fn read(blob: &OpenBlob) -> Vec<u8> {
     bytes
 }
 
-/// What clients did before the cut.
+/// The client activity before the power cut.
 struct Past {
     disk: SimDisk,
     promised: Vec<(usize, Digest)>,
-    /// Sessions, and the whole of what each was to hold.
+    /// Sessions, each with its full intended content.
     sessions: Vec<(UploadId, Vec<u8>)>,
 }
 
@@ -91,7 +91,7 @@ async fn past() -> Past {
     let node = Node::start(&disk);
     disk.record();
     let (mut promised, mut sessions) = (Vec::new(), Vec::new());
-    // In chunks over a group; in one request after a POST; begun and left.
+    // Three uploads: chunked across a group boundary, in one request after a POST, and abandoned.
     for (n, (cuts, committed)) in
         [(&[9_000, 40_000, 70_000][..], true), (&[][..], true), (&[5_000][..], false)].iter().enumerate()
     {
@@ -134,7 +134,7 @@ async fn no_power_cut_loses_or_bends_a_committed_blob() {
                 Err(error) => panic!("after {}: {error}", state.after),
             }
         }
-        // Also after sessions went on: their files may have been second names of blobs.
+        // Check again after resuming the sessions: their files may have been hard links to blobs.
         node.check(&past.promised, state.after).await;
     }
     assert!(states > 100 && resumed > 100, "{states} states, {resumed} sessions taken up");

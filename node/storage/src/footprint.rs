@@ -1,4 +1,4 @@
-//! The room that the parts of a data directory take, except for blobs: the metadata counts those.
+//! Disk usage of the parts of a data directory, except blobs, which the metadata counts.
 
 use std::io;
 use std::path::Path;

@@ -6,14 +6,14 @@
 
 use std::sync::{Arc, OnceLock};
 
-/// Why the store became read-only.
+/// The reason that the store became read-only.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadOnly {
-    /// What failed, for people.
+    /// A human-readable description of the failure.
     pub cause: String,
 }
 
-/// Shared by everything that writes. Cheap to clone; starts healthy; falls once.
+/// The store's health, shared by all writers. Cheap to clone. Starts healthy and fails at most once.
 #[derive(Clone, Debug, Default)]
 pub struct Health(Arc<OnceLock<ReadOnly>>);
 
@@ -32,7 +32,7 @@ impl Health {
         }
     }
 
-    /// Why it is read-only; `None` while it is not.
+    /// Returns the reason that the store is read-only, or `None` if it is writable.
     #[must_use]
     pub fn read_only(&self) -> Option<&ReadOnly> {
         self.0.get()

@@ -1,19 +1,19 @@
-//! Who this node is: the secret key it signs with, and the mesh it is in, in files of their own.
+//! The node's identity files: its signing key and its mesh membership.
 //!
 //! Owns `identity/` in the data directory:
 //!
-//! - `node.key`, drawn at the first start and never replaced;
-//! - `root.key`, drawn with it: a node begins as the first site of a mesh of its own. It is to be exported ([`sealed`]) and
-//!   kept elsewhere, and nothing needs it here from day to day;
-//! - `mesh`: the public root key, and the grants that let this node in; written anew with each new grant;
-//! - `ca`: by what this site vouches for its names to clients, and the key to it;
+//! - `node.key`: generated at the first start and never replaced;
+//! - `root.key`: generated with it, since a node begins as the first site of its own mesh. It should be exported
+//!   ([`sealed`]) and kept elsewhere; normal operation does not need it;
+//! - `mesh`: the public root key and the grants that admit this node; rewritten with each new grant;
+//! - `ca`: the CA that certifies this site's names to clients, and its key;
 //! - `acme`: the ACME account, and the certificate with its key;
-//! - `seeds`: where the site was that let it in, and others, for the first time it goes there;
-//! - `mesh.next`, `seeds.next`: who it is about to be, when it joins another mesh with what it has ([`decide`]).
+//! - `seeds`: addresses of the admitting site and others, for the first connection;
+//! - `mesh.next`, `seeds.next`: the pending identity of a node that joins another mesh with its content ([`decide`]).
 //!
-//! All are durable before anything is signed with them. They stand beside the metadata, not in it: a copy of the metadata
-//! gives nobody the right to speak as this node. A crash while they are made leaves no record either; the next start
-//! makes what is missing.
+//! All files are durable before anything is signed with them. They are kept outside the metadata, so a copy of the
+//! metadata can't be used to impersonate this node. A crash while they are created leaves no records, and the next
+//! start creates the missing files.
 
 pub mod sealed;
 
@@ -31,63 +31,64 @@ use super::meta::{Author, MeshMembership};
 
 /// The folder in the data directory.
 const FOLDER: &str = "identity";
-/// The node's key in it.
+/// The node key.
 const NODE: Key = Key { file: "node.key", heading: "portolan node key 1" };
-/// The one it will have, once it is who it was decided to be.
+/// The node key of the pending identity.
 const NEXT_NODE: Key = Key { file: "node.key.next", heading: NODE.heading };
 /// The root key.
 const ROOT: Key = Key { file: "root.key", heading: "portolan root key 1" };
-/// The mesh.
+/// The membership file.
 const MESH: &str = "mesh";
-/// Where those are who let this node in.
+/// The file with the addresses of the peers that admitted this node.
 const SEEDS: &str = "seeds";
-/// What follows the name of a file that is decided to take the place of the one that is there.
+/// The suffix of a pending file that will replace the current one.
 const NEXT: &str = ".next";
-/// By what this site vouches for its names.
+/// The file with the CA that certifies this site's names.
 const CA: &str = "ca";
-/// What that begins with.
+/// The first line of the CA file.
 const CA_HEADING: &str = "portolan ca 1\n";
 /// The ACME account and certificate.
 const ACME: &str = "acme";
-/// What the file of the mesh begins with.
+/// The first line of the membership file.
 const MESH_HEADING: &str = "portolan mesh 1";
-/// More than any of the files has: a grant is at most 68 KiB, twice that in digits.
+/// An upper bound on any file's size: a grant is at most 68 KiB, and twice that in hex.
 const MOST: u64 = 2 * 70 * 1024 * MAX_LEVEL as u64;
 
-/// A secret key as it is kept.
+/// The file name and heading of a secret key.
 #[derive(Clone, Copy)]
 struct Key {
     file: &'static str,
     heading: &'static str,
 }
 
-/// Why the node does not know who it is.
+/// An error in loading or changing the node's identity.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The key was to be somewhere else.
+    /// The configured external key file is missing.
     #[error("the key file {0}, set by storage.key, does not exist")]
     NoKey(String),
-    /// There are records, and no key or no mesh.
+    /// Records exist, but the key or the membership file is missing.
     #[error(
         "{0} is missing, and the metadata beside it holds records signed by this node: put the file back from a \
          copy. The node can't use its data without this key"
     )]
     Missing(String),
-    /// The file is there and is not what it should be.
+    /// The file exists but is invalid.
     #[error("{0} is damaged: put the file back from a copy")]
     Damaged(String),
-    /// The disk.
+    /// An I/O error.
     #[error("{0} can't be read or made: {1}")]
     Disk(String, io::Error),
-    /// It is in a mesh already.
+    /// The node is already in a mesh.
     #[error("{0} exists: this node is in a mesh already. To join another mesh, use a separate data directory (--data)")]
     InAMesh(String),
-    /// The mesh could not be begun.
+    /// The first grant of a new mesh could not be created.
     #[error("the first grant of this node can't be signed: {0}")]
     Grant(#[from] MalformedRecord),
 }
 
-/// Opens who a data directory is, or makes it when nothing was signed yet: `signed` tells whether there is metadata.
+/// Loads the identity of a data directory, or creates it if nothing was signed yet. `signed` is true if metadata
+/// exists.
 pub fn open(
     fs: &dyn FileSystem,
     data: &Path,
@@ -98,7 +99,7 @@ pub fn open(
     open_by(None, fs, data, entropy, now, signed)
 }
 
-/// The same, with the node's key in this file, if one is given: one that the machine unseals for the node alone.
+/// Like `open`, but reads the node key from the file `key`, if given: one that the machine unseals only for the node.
 pub fn open_by(
     key: Option<&Path>,
     fs: &dyn FileSystem,
@@ -110,7 +111,7 @@ pub fn open_by(
     let folder = Folder { fs, data, entropy: &**entropy };
     let node = folder.node_key(key)?;
     let mesh = folder.mesh()?;
-    // Whoever is in a mesh had a key: a new one would be nobody there.
+    // A member of a mesh had a key, and the mesh would not know a new one.
     if (node.is_none() && (signed || mesh.is_some())) || (signed && mesh.is_none()) {
         let missing = if node.is_none() { NODE.file } else { MESH };
         return Err(IdentityError::Missing(folder.path(missing).display().to_string()));
@@ -128,19 +129,19 @@ pub fn open_by(
     if !trust.grants_of(&node.key()).any(|grant| grant == membership.grant) {
         return Err(IdentityError::Damaged(shown()));
     }
-    // A crash may have come between the moment a file got its name and the sync of that.
+    // A crash may have occurred between a rename and its directory sync.
     folder.sync_names().map_err(|error| IdentityError::Disk(shown(), error))?;
     Ok(Author::new(node, membership, Arc::clone(entropy)))
 }
 
-/// Who this node is, as far as that changes while it runs. Cheap to clone; owns nothing but the way to the files.
+/// Access to the identity files that change while the node runs. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct IdentityFiles {
     /// The disk.
     pub fs: Arc<dyn FileSystem>,
     /// The data directory.
     pub data: PathBuf,
-    /// For the keys.
+    /// The entropy source for keys.
     pub entropy: Arc<dyn Entropy>,
 }
 
@@ -154,7 +155,7 @@ impl IdentityFiles {
         self.folder().key(ROOT)
     }
 
-    /// Takes the root key off this machine: it is somewhere else, and was read back there.
+    /// Removes the root key from this machine, after it was exported and the copy read back.
     ///
     /// # Errors
     /// [`IdentityError::Disk`].
@@ -164,21 +165,21 @@ impl IdentityFiles {
         folder.at(ROOT.file, removed)
     }
 
-    /// By what this site vouches for its names to clients, as it was kept.
+    /// Reads the stored CA that certifies this site's names to clients.
     pub fn ca(&self) -> Result<Option<Vec<u8>>, IdentityError> {
         self.folder().read(CA, |bytes| bytes_of(std::str::from_utf8(bytes).ok()?.strip_prefix(CA_HEADING)?.trim_end()))
     }
 
-    /// What is kept of it can't be used.
+    /// Returns the error for an unusable CA file.
     #[must_use]
     pub fn damaged_ca(&self) -> IdentityError {
         IdentityError::Damaged(self.folder().path(CA).display().to_string())
     }
 
-    /// Keeps it, durably, in place of what was there.
+    /// Replaces the stored CA, durably.
     ///
     /// # Errors
-    /// [`IdentityError::Disk`]; then the old one is there.
+    /// [`IdentityError::Disk`]; the old CA then remains.
     pub fn keep_ca(&self, bytes: &[u8]) -> Result<(), IdentityError> {
         self.put(CA, &format!("{CA_HEADING}{}\n", digits(bytes)))
     }
@@ -199,10 +200,10 @@ impl IdentityFiles {
         self.put(ACME, text)
     }
 
-    /// Has the node show these grants from its next start on; durable when it returns.
+    /// Durably stores the grants that the node presents from its next start.
     ///
     /// # Errors
-    /// [`IdentityError::Disk`]; then the old ones are there.
+    /// [`IdentityError::Disk`]; the old grants then remain.
     pub fn replace(&self, membership: &MeshMembership) -> Result<(), IdentityError> {
         self.put(MESH, &mesh_text(membership))
     }
@@ -212,7 +213,7 @@ impl IdentityFiles {
     }
 }
 
-/// Whether a node knows its mesh.
+/// Whether the node has a membership file.
 ///
 /// # Errors
 /// [`IdentityError::Disk`].
@@ -239,7 +240,7 @@ pub fn newcomer(
     folder.node_key(key)?.map_or_else(|| folder.make_key(NODE), Ok)
 }
 
-/// Makes the node a member of a mesh, durably, and notes where those are who let it in: lines of a key and addresses.
+/// Durably makes the node a member of a mesh, and stores `seeds`: one line per peer, with its key and addresses.
 pub fn join(
     fs: &dyn FileSystem,
     data: &Path,
@@ -248,7 +249,7 @@ pub fn join(
     seeds: &str,
 ) -> Result<(), IdentityError> {
     let folder = Folder { fs, data, entropy: &**entropy };
-    // It may be there: of a try that was cut short before the line that counts.
+    // The file may exist from an attempt that was interrupted before the membership was written.
     folder.put(SEEDS, seeds)?;
     folder.at(MESH, folder.make(MESH, &mesh_text(membership)))
 }
@@ -267,23 +268,24 @@ pub fn secret(
     folder.node_key(key)?.ok_or_else(|| IdentityError::Missing(folder.path(NODE.file).display().to_string()))
 }
 
-/// Where a node has its key when it is nowhere else.
+/// Returns the default path of the node key.
 #[must_use]
 pub fn key_file(data: &Path) -> PathBuf {
     data.join(FOLDER).join(NODE.file)
 }
 
-/// Another key for this node, kept beside the one it has: it may have to show it twice until it hears that it is let in.
+/// Returns a second key for this node, stored beside the current one: the node may have to present it again until it
+/// learns that it was admitted.
 pub fn another_key(fs: &dyn FileSystem, data: &Path, entropy: &Arc<dyn Entropy>) -> Result<NodeSecret, IdentityError> {
     let folder = Folder { fs, data, entropy: &**entropy };
     folder.key(NEXT_NODE)?.map_or_else(|| folder.make_key(NEXT_NODE), Ok)
 }
 
-/// Notes beside who this node is who it will be: a member of another mesh, under [`another_key`] if that was let in. When this
-/// returns, it is decided and durable, and [`take_on`] carries it out.
+/// Stores the pending identity: a member of another mesh, under [`another_key`] if that key was admitted. On return the
+/// decision is durable, and [`take_on`] applies it.
 ///
 /// # Errors
-/// [`IdentityError::Disk`]; then nothing is decided.
+/// [`IdentityError::Disk`]; nothing is decided then.
 pub fn decide(
     fs: &dyn FileSystem,
     data: &Path,
@@ -293,7 +295,7 @@ pub fn decide(
     another_key: bool,
 ) -> Result<(), IdentityError> {
     let folder = Folder { fs, data, entropy: &**entropy };
-    // It may be of a try that was not decided.
+    // The key may be left from an abandoned attempt.
     if !another_key && folder.key(NEXT_NODE)?.is_some() {
         let removed = fs.remove_file(&folder.path(NEXT_NODE.file)).and_then(|()| folder.sync_names());
         folder.at(NEXT_NODE.file, removed)?;
@@ -302,7 +304,7 @@ pub fn decide(
     folder.put(&format!("{MESH}{NEXT}"), &mesh_text(membership))
 }
 
-/// Who this node was decided to be and is not yet.
+/// Returns the pending membership, if any.
 pub fn decided(
     fs: &dyn FileSystem,
     data: &Path,
@@ -311,7 +313,7 @@ pub fn decided(
     Folder { fs, data, entropy: &**entropy }.read(&format!("{MESH}{NEXT}"), parse_mesh)
 }
 
-/// The secret key of a node once it is who it was decided to be.
+/// Returns the secret key of the pending identity.
 ///
 /// # Errors
 /// [`IdentityError`]; [`IdentityError::Missing`] when it has none.
@@ -325,8 +327,8 @@ pub fn decided_secret(
     next.map_or_else(|| secret(key, fs, data, entropy), Ok)
 }
 
-/// Becomes who it was decided to be. Who it was goes to the data directory `aside`, but for the node's own key where that
-/// stays the same. Where a crash ended this it can be done again.
+/// Applies the pending identity. The old identity moves to the data directory `aside`, except for the node key if that
+/// is unchanged. Safe to repeat after a crash.
 ///
 /// # Errors
 /// [`IdentityError::Disk`].
@@ -357,14 +359,14 @@ pub fn take_on(
         fs.sync_dir(&aside.join(FOLDER))?;
         fs.sync_dir(aside)?;
         folder.sync_names()?;
-        // The last: as long as it is there, all of this is done again.
+        // This comes last: while the pending file exists, all steps are repeated.
         fs.rename(&folder.path(&format!("{MESH}{NEXT}")), &folder.path(MESH))?;
         folder.sync_names()
     };
     folder.at(MESH, taken())
 }
 
-/// What [`join`] noted of where others are.
+/// Returns the peer addresses that [`join`] stored.
 ///
 /// # Errors
 /// [`IdentityError::Disk`].
@@ -397,7 +399,7 @@ impl Folder<'_> {
         self.read(key.file, |bytes| parse_key(key.heading, bytes))
     }
 
-    /// The node's key: the one in that file, which has to be there, or its own.
+    /// Reads the node key from `elsewhere`, which must exist, or else from the identity folder.
     fn node_key(&self, elsewhere: Option<&Path>) -> Result<Option<NodeSecret>, IdentityError> {
         let Some(path) = elsewhere else { return self.key(NODE) };
         let shown = || path.display().to_string();
@@ -418,7 +420,7 @@ impl Folder<'_> {
         Ok(secret)
     }
 
-    /// This node lets itself in as the first.
+    /// Creates a mesh with this node as its first site.
     fn begin_mesh(&self, root: &NodeSecret, node: NodeKey, now: Timestamp) -> Result<MeshMembership, IdentityError> {
         let grant = Grant::of_first_site(node, format!("site-{:.8}", node.to_string()), now);
         let mut life = [0; 8];
@@ -430,7 +432,7 @@ impl Folder<'_> {
         Ok(membership)
     }
 
-    /// Makes a file, whole and durable, in place of what was there.
+    /// Writes a file atomically and durably, replacing any existing one.
     fn put(&self, file: &str, text: &str) -> Result<(), IdentityError> {
         let replaced = self.write_part(file, text).and_then(|part| {
             self.fs.rename(&part, &self.path(file))?;
@@ -439,14 +441,14 @@ impl Folder<'_> {
         self.at(file, replaced)
     }
 
-    /// Makes a file, whole and durable under its name.
+    /// Creates a new file atomically and durably.
     fn make(&self, file: &str, text: &str) -> io::Result<()> {
         let part = self.write_part(file, text)?;
         self.fs.rename_no_replace(&part, &self.path(file))?;
         self.sync_names()
     }
 
-    /// Writes what is to have that name beside it, durably; what an earlier try left half made is written over.
+    /// Writes and syncs the temporary file for `file`, overwriting any left by an earlier attempt.
     fn write_part(&self, file: &str, text: &str) -> io::Result<PathBuf> {
         let part = self.path(&format!("{file}.part"));
         self.fs.create_dir_all(&self.data.join(FOLDER))?;
@@ -472,7 +474,7 @@ fn read(fs: &dyn FileSystem, path: &Path) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(bytes))
 }
 
-/// The seed, and the public key it gives, which shows damage to either.
+/// Formats the seed and its public key. A mismatch reveals damage to either.
 fn key_text(heading: &str, secret: &NodeSecret) -> String {
     // A node key prints 32 bytes as hexadecimal digits, whatever they are.
     format!("{heading}\nseed {}\nkey {}\n", NodeKey(secret.seed()), secret.key())
@@ -570,7 +572,7 @@ mod tests {
             assert!(matches!(open_in(&dir, signed).unwrap_err(), IdentityError::Missing(_)));
         }
         assert!(!dir.path("identity/node.key").exists(), "it is not written down, and no other is made in its place");
-        // The key of another node: its grants are others.
+        // Another node's key does not match the grants.
         let other = Scratch::new();
         open_in(&other, false).unwrap();
         assert!(matches!(open(&other.path("identity/node.key")).unwrap_err(), IdentityError::Damaged(_)));
@@ -586,7 +588,7 @@ mod tests {
             let whole = dir.path("identity").join(left);
             std::fs::rename(&whole, whole.with_extension("part")).unwrap();
             if left != "mesh" {
-                // It is made after both keys.
+                // The membership file is created after both keys.
                 std::fs::remove_file(dir.path("identity/mesh")).unwrap();
             }
             let made = open_in(&dir, false).unwrap();
@@ -604,7 +606,7 @@ mod tests {
         for name in ["node.key", "mesh"] {
             let file = dir.path("identity").join(name);
             let whole = std::fs::read(&file).unwrap();
-            // But for the end of the last line, without which nothing is missing.
+            // Skip the final newline, which carries no data.
             for at in (0..whole.len() - 1).step_by(7) {
                 let mut bytes = whole.clone();
                 bytes[at] ^= 1;

@@ -2,29 +2,29 @@
 
 /// The metadata's file.
 pub const METADATA: &str = "meta.redb";
-/// The file that whoever works in the directory holds a lock on.
+/// The lock file, held by any process that works in the directory.
 pub const LOCK: &str = "lock";
-/// The history of the node's figures.
+/// The history of the node's metrics.
 pub const SERIES: &str = "series";
 /// The scanner's databases and working folders.
 pub const SCANNER: &str = "scanner";
 /// The metadata's name until a restore is complete. No node starts in a directory that has it.
 pub const UNFINISHED_RESTORE: &str = "unfinished-restore";
-/// What file systems put into an empty directory.
+/// Entries that file systems create in an empty directory.
 pub const OF_THE_DISK: [&str; 2] = ["lost+found", ".snapshot"];
 
-/// What a back-up does with a file or folder.
+/// The treatment of a file or folder in a back-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InBackup {
     /// Copied as it is found: its files are small, and replaced whole when they change.
     AsFound,
-    /// Copied so that it fits one snapshot of the metadata.
+    /// Copied consistently with one snapshot of the metadata.
     WithSnapshot,
-    /// Left out: a node makes it again, or promised nobody to keep it.
+    /// Omitted: the node recreates it, or does not guarantee to keep it.
     LeftOut,
 }
 
-/// What a node has in its data directory, up to the first dot of the name.
+/// The top-level entries of a data directory, by their name up to the first dot.
 pub const ENTRIES: [(&str, InBackup); 18] = [
     ("identity", InBackup::AsFound),
     ("caches", InBackup::AsFound),
@@ -47,7 +47,7 @@ pub const ENTRIES: [(&str, InBackup); 18] = [
     (SCANNER, InBackup::LeftOut),
 ];
 
-/// What a back-up does with this name; `None`: no node makes such a file.
+/// Returns the treatment of `name` in a back-up, or `None` if a node creates no such file.
 #[must_use]
 pub fn entry(name: &str) -> Option<InBackup> {
     let stem = name.split('.').next()?;

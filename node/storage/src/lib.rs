@@ -1,17 +1,18 @@
 //! A node's durable storage.
 //!
-//! Three engines behind seams, and one facade over them:
-//! - [`meta`]: what is known (projects, manifests, tags, links, leases): [`meta::MetaStore`];
+//! Three engines behind traits, and one facade over them:
+//! - [`meta`]: metadata (projects, manifests, tags, links, leases): [`meta::MetaStore`];
 //! - [`blobs`]: the bytes, immutable, named by digest: [`blobs::BlobStore`];
-//! - [`uploads`]: bytes on their way in, always on the local disk.
+//! - [`uploads`]: incoming bytes, always on the local disk.
 //!
-//! Beside them, [`identity`]: the key this node signs its records with; and [`secrets`]: sealed values that it must read again.
+//! Beside them, [`identity`] holds the key that signs this node's records, and [`secrets`] holds sealed values that it
+//! must read again.
 //!
-//! [`Store`] joins them and owns the order in which they become durable: bytes first, rows second. Nothing above this
-//! room knows redb, a path or a file name; nothing below it knows HTTP or who is asking.
+//! [`Store`] combines the engines and orders durability: bytes first, rows second. Code above this crate knows nothing
+//! of redb, paths or file names; this crate knows nothing of HTTP or callers.
 //!
-//! What a crash loses: nothing that was acknowledged as the durability contract says (`docs/durability.md`). Bytes
-//! without a row may remain; rows without bytes may not.
+//! A crash loses nothing that was acknowledged under the durability contract (`docs/durability.md`). Bytes without a
+//! row may remain; rows without bytes may not.
 
 pub mod audit;
 pub mod backup;

@@ -1,4 +1,4 @@
-//! One lock a digest, in memory proportional to the digests locked at the moment.
+//! Per-digest locks. Memory use is proportional to the number of digests currently locked.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError};
@@ -13,7 +13,7 @@ type Locks = Arc<Mutex<HashMap<Digest, Arc<AsyncMutex<()>>>>>;
 #[derive(Clone, Debug, Default)]
 pub struct DigestLocks(Locks);
 
-/// Held until dropped. Without its guard it is a waiter, so that one who gives up waiting leaves nothing behind.
+/// A lock held until dropped. It also represents a waiter, without a guard, so that a cancelled wait leaks no entry.
 #[derive(Debug)]
 pub struct DigestLock {
     locks: Locks,
@@ -41,7 +41,8 @@ impl Drop for DigestLock {
         let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
         self.guard = None;
         self.lock = None;
-        // Only the map is left: nobody holds it or waits. Clones are made under the map's mutex alone.
+        // Only the map's reference is left, so there is no holder or waiter. Clones are made only under the map's
+        // mutex.
         if locks.get(&self.digest).is_some_and(|lock| Arc::strong_count(lock) == 1) {
             locks.remove(&self.digest);
         }

@@ -1,5 +1,4 @@
-//! A note that a room keeps in a file of its own: replaced as a whole, and no worse than absent when it is damaged or of
-//! yesterday. Owns the file.
+//! A module's state file. It is replaced atomically, and a damaged or stale one is no worse than none.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,37 +7,34 @@ use std::sync::{Arc, PoisonError};
 use ground::cost::Mutex;
 use protocol::seam::{Access, FileSystem};
 
-/// Larger than any note: what is longer is none.
+/// The size limit. A longer file is ignored.
 const MOST: u64 = 1 << 30;
-/// A hash at the end tells a whole note from half of one.
+/// The length of the trailing hash, which detects a partial file.
 const SEAL: usize = 32;
 
-/// The file of a note.
+/// A state file.
 #[derive(Clone, Debug)]
 pub struct Note {
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
-    /// One at a time: they are written to one place before they get their name.
+    /// Serializes writers, which share one temporary file.
     turn: Arc<Mutex<()>>,
 }
 
 impl Note {
-    /// The note of this name in a directory that is there.
+    /// Returns the state file `name` in an existing directory.
     #[must_use]
     pub fn at(fs: Arc<dyn FileSystem>, directory: &Path, name: &str) -> Self {
         Self { fs, path: directory.join(name), turn: Arc::default() }
     }
 
-    /// Another note beside it.
+    /// Returns another state file in the same directory.
     #[must_use]
     pub fn beside(&self, name: &str) -> Self {
         Self { fs: Arc::clone(&self.fs), path: self.path.with_file_name(name), turn: Arc::default() }
     }
 
-    /// What was written last; `None`: nothing, or nothing that is whole. Blocks on the disk.
-    ///
-    /// # Errors
-    /// What the operating system says.
+    /// Reads the last content written. Returns `None` if the file is absent or damaged. Blocks on the disk.
     pub fn read(&self) -> io::Result<Option<Vec<u8>>> {
         let Some(len) = self.fs.file_len(&self.path)?.filter(|len| *len <= MOST) else { return Ok(None) };
         let mut bytes = vec![0; usize::try_from(len).unwrap_or_default()];
@@ -48,10 +44,10 @@ impl Note {
         Ok((blake3::hash(text) == *seal).then(|| text.to_vec()))
     }
 
-    /// Puts another in its place. It survives the end of the process, and a power cut soon after. Blocks on the disk.
+    /// Replaces the content. It survives the end of the process, and a power cut soon after. Blocks on the disk.
     ///
     /// # Errors
-    /// What the operating system says; then what was written before is still there.
+    /// I/O errors; the previous content then remains.
     pub fn write(&self, text: &[u8]) -> io::Result<()> {
         let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         let part = self.path.with_extension("part");

@@ -1,5 +1,4 @@
-//! Reading a whole blob again, to see whether it still is what its name says: a piece at a time, or at once when it is
-//! small.
+//! Verifies a stored blob against its digest, in chunks or, if it is small, in one read.
 
 use std::io;
 
@@ -23,7 +22,7 @@ pub(super) struct Reading {
     buf: Vec<u8>,
 }
 
-/// What the bytes turned out to be.
+/// The computed hashes and size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Found {
     pub(super) digest: Digest,
@@ -37,7 +36,7 @@ impl Reading {
         Self { blob, expected: *expected, at: 0, hash, root: blake3::Hasher::new(), buf: Vec::new() }
     }
 
-    /// Reads on; 0 at the end. Blocks on the disk.
+    /// Reads the next chunk and returns its length, or 0 at the end. Blocks on the disk.
     pub(super) fn step(&mut self) -> io::Result<usize> {
         self.buf.resize(PIECE.min(usize::try_from(self.blob.size).unwrap_or(PIECE)).max(1), 0);
         let read = self.blob.file.read_at(&mut self.buf, self.at)?;
@@ -51,7 +50,7 @@ impl Reading {
         Found { digest: self.hash.finish(), root: ContentRoot(*self.root.finalize().as_bytes()), size: self.at }
     }
 
-    /// Reads to the end, off the async threads; `None` when the bytes are others, or the disk does not give them.
+    /// Reads to the end, off the async threads. Returns `None` on a digest mismatch or a read error.
     pub(super) async fn verified(mut self, scope: &TaskScope) -> Result<Option<Found>, LostTask> {
         let expected = self.expected;
         let work = move || {
@@ -63,14 +62,14 @@ impl Reading {
     }
 }
 
-/// What became of reading a small blob.
+/// The result of reading a small blob.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SmallBlobRead {
-    /// It is what its name says.
+    /// It matches its digest.
     Whole(Bytes),
     /// It has more bytes than were asked for; none were read.
     TooLarge,
-    /// Its bytes are others, or the disk does not give them.
+    /// It does not match its digest, or can't be read.
     Damaged,
     /// It is not here.
     Absent,
@@ -99,7 +98,7 @@ impl SmallBlobRead {
     }
 }
 
-/// What the disk gave. Bytes it refuses are damaged bytes: whoever looks at many blobs goes on with the others.
+/// Logs a read error and treats it as damage, so that a scan of many blobs can continue.
 fn given<T>(digest: &Digest, read: io::Result<T>) -> Option<T> {
     read.inspect_err(|error| tracing::error!(%digest, %error, "a blob can't be read")).ok()
 }

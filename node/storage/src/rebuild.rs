@@ -1,14 +1,15 @@
-//! `portolan rebuild-index`: what the files themselves tell when the metadata is lost or older than they are.
+//! `portolan rebuild-index`: recovers metadata from the blob files when it is lost or older than they are.
 //!
-//! Rows first: those of a snapshot may point at bytes that GC has moved to the trash since. They come back from there,
-//! or the row counts as absent.
+//! Rows are checked first. Those of a snapshot may point at bytes that GC has since moved to the trash. The bytes are
+//! restored from there, or the row counts as absent.
 //!
-//! Then every file without a row that reads as a manifest, and hashes to its name, is published without a tag in the
-//! repository `lost-found/recovered`, after the blobs it names were read, checked and linked there. Images come before
-//! the indexes that name them. Nothing is removed: damaged files and those no manifest names stay for the next scrub.
-//! What is published is a push like any other, with records of this node that follow those of the snapshot, or nothing
-//! when there was none. At the end all rows are held against all records.
-//! It can be run again, and stopped at any time: what has a row is done. A crash loses the file at hand.
+//! Then every file without a row that parses as a manifest and matches its digest is published untagged in
+//! `lost-found/recovered`, after its blobs were verified and linked there. Images come before their indexes. Nothing is
+//! removed: damaged and unreferenced files stay for the next scrub. Each publish is an ordinary push, with records of
+//! this node that follow those of the snapshot, if any. Finally all rows are checked against all records.
+//!
+//! A rebuild can be stopped and rerun at any time, since files with a row are done. A crash loses the work on the
+//! current file.
 
 use std::sync::Arc;
 
@@ -23,19 +24,19 @@ use super::reading::{Found, Reading};
 use super::store::{Damage, SmallBlobRead, Store, StoreError};
 use ground::workers::TaskScope;
 
-/// Where recovered manifests go.
+/// The repository for recovered manifests.
 pub const REPOSITORY: &str = "lost-found/recovered";
 
 const PAGE: usize = 256;
 
-/// What a rebuild found.
+/// The result of a rebuild.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RebuildReport {
-    /// Files looked at.
+    /// Files examined.
     pub files: u64,
     /// Files that had a row.
     pub known: u64,
-    /// Files that do not hash to their name, or that the disk does not give.
+    /// Files that don't match their digest or can't be read.
     pub damaged: u64,
     /// Blobs linked.
     pub blobs: u64,
@@ -49,9 +50,9 @@ pub struct RebuildReport {
     pub without_project: u64,
     /// Rows older than a collection, whose bytes came back from the trash.
     pub revived: u64,
-    /// Records held against the rows that follow from them.
+    /// Records checked against their derived rows.
     pub records: u64,
-    /// Where they differ. Each is in the log.
+    /// Differences found. Each is logged.
     pub differences: u64,
     /// Rows whose bytes are gone or damaged. They count as absent, so that a push brings the bytes again.
     pub missing: u64,
@@ -109,10 +110,10 @@ impl Rebuild {
         Ok(Self { store, scope, repository: REPOSITORY.parse()?, report: RebuildReport::default() })
     }
 
-    /// Looks at every file.
+    /// Examines every file.
     ///
     /// # Errors
-    /// [`StoreError`]; what was found so far stays found.
+    /// [`StoreError`]; progress so far is kept.
     pub async fn run(mut self) -> Result<RebuildReport, StoreError> {
         let project =
             StoredProject { name: self.repository.project(), public: false, sparse: true, created: self.store.now() };
@@ -143,7 +144,7 @@ impl Rebuild {
         }
     }
 
-    /// Holds rows against files: those of an older snapshot may point at bytes that GC has taken since.
+    /// Checks rows against files. Those of an older snapshot may point at bytes that GC has since removed.
     async fn check_rows(&mut self) -> Result<(), StoreError> {
         let mut after = None;
         loop {
@@ -161,7 +162,7 @@ impl Rebuild {
         }
     }
 
-    /// Brings the bytes of a row back from the trash, and reads them; else the row is out of service.
+    /// Restores a row's bytes from the trash and verifies them, or else quarantines the row.
     async fn mend(&mut self, digest: &Digest, row: &BlobRow) -> Result<(), StoreError> {
         let mut damage = Damage::Length;
         if self.store.revive(digest, row).await?
@@ -179,8 +180,8 @@ impl Rebuild {
         Ok(())
     }
 
-    /// Manifests without a row: images, and indexes. The whole walk comes first: what is listed survives a power cut,
-    /// so rows may point at it.
+    /// Finds the images and indexes without a row. The whole listing comes first: listed files survive a power cut, so
+    /// rows may point at them.
     async fn find(&mut self) -> Result<(Vec<Digest>, Vec<Digest>), StoreError> {
         let (mut images, mut indexes) = (Vec::new(), Vec::new());
         let mut after = None;
@@ -247,8 +248,8 @@ impl Rebuild {
         Ok(())
     }
 
-    /// Makes a blob part of the repository; `false` when it is not here, damaged, or of another length. All that is found
-    /// out before the manifest is published, because the store keeps no bytes of one it refuses.
+    /// Links a blob into the repository. Returns `false` if it is absent, damaged, or of another length. This is
+    /// checked before the manifest is published, because the store removes the bytes of a manifest that it refuses.
     async fn link(&mut self, named: &Descriptor) -> Result<bool, StoreError> {
         let here = self.store.meta().blob(&self.repository, &named.digest).await?;
         if let Some(row) = here.filter(|row| row.quarantined.is_none()) {
@@ -275,7 +276,7 @@ impl Rebuild {
         Ok(linked)
     }
 
-    /// What is known of a blob's bytes: from its row, or by reading all of them.
+    /// Returns a blob's hashes and size, from its row or by reading it.
     async fn vouch(&mut self, digest: &Digest) -> Result<Option<Found>, StoreError> {
         if let Some(row) = self.store.meta().held(digest).await?.filter(|row| row.quarantined.is_none()) {
             return Ok(Some(Found { digest: *digest, root: row.root, size: row.size }));
@@ -294,7 +295,8 @@ impl Rebuild {
     }
 }
 
-/// Reads a body without its `Content-Type`. An OCI manifest need not name its type: its members then tell.
+/// Parses a manifest without its `Content-Type`. An OCI manifest need not state its type, which is then inferred from
+/// its fields.
 fn read_manifest(bytes: &[u8]) -> Option<Manifest> {
     if bytes.iter().find(|byte| !byte.is_ascii_whitespace()) != Some(&b'{') {
         return None;

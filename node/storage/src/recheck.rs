@@ -15,7 +15,7 @@ use super::store::Store;
 /// Most blobs that are checked within one interval.
 const MAX_CHECKS: usize = 1024;
 
-/// See the module.
+/// Rate-limited checks of suspect blobs.
 #[derive(Debug)]
 pub struct Rechecks {
     store: Arc<Store>,

@@ -1,7 +1,7 @@
-//! Room on the disk: when uploads are refused, and the ballast that lets deletes and GC commit on a full one.
+//! Disk space: the limits at which uploads are refused, and the ballast that lets deletes and GC commit on a full disk.
 //!
-//! [`Room`] owns one file, `ballast`, that only takes room. A crash loses nothing: the file is there or is not, and
-//! the next start makes it again when it can.
+//! [`Room`] owns one file, `ballast`, that only reserves space. A crash loses nothing: the next start recreates the
+//! file when it can.
 
 use std::io;
 use std::path::PathBuf;
@@ -13,17 +13,17 @@ use protocol::seam::{Access, Clock, FileSystem, Space};
 
 use super::meta::redb::COMMIT_ROOM;
 
-/// How long one look at the disk is good for. Short against the time it takes to fill a disk.
+/// The lifetime of a cached free-space reading. Short compared to the time it takes to fill a disk.
 const FRESH: Duration = Duration::from_millis(500);
 
-/// What can be had again elsewhere goes before uploads are refused: while less than this part of the disk is left above that
-/// mark, and until there is twice as much.
+/// The eviction margin, as a divisor of the disk size. Refetchable content is evicted when less than this is free above
+/// the upload limit, until twice as much is.
 const MARGIN: u64 = 32;
 
-/// Most of a margin, on large disks: far more than comes in the seconds between two looks.
+/// The largest margin: far more than arrives in the seconds between two readings.
 const MAX_MARGIN: u64 = 8 << 30;
 
-/// When uploads are refused.
+/// The limits at which uploads are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RoomLimits {
     /// Length of the ballast file; zero: none.
@@ -34,20 +34,20 @@ pub struct RoomLimits {
     pub keep_free: u64,
 }
 
-/// Room on the disk at a glance.
+/// A summary of disk space.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RoomStatus {
     /// Size in bytes.
     pub total: u64,
     /// Bytes left.
     pub available: u64,
-    /// Why uploads are refused at the moment, if they are.
+    /// The reason that uploads are currently refused, if they are.
     pub refusing_uploads: Option<String>,
     /// Whether the ballast file is in place.
     pub ballast: bool,
 }
 
-/// The gate before uploads. Cheap to clone; all clones share one look at the disk.
+/// Disk space admission for uploads. Cheap to clone; all clones share one cached reading.
 #[derive(Clone, Debug)]
 pub struct Room(Arc<Inner>);
 
@@ -63,18 +63,17 @@ struct Inner {
 #[derive(Debug, Default)]
 struct State {
     seen: Option<(Duration, Space)>,
-    /// What was left when an upload was refused last, until somebody who can give room has heard of it. Its own bytes are
-    /// gone by then, and the next one would get no further.
+    /// The free space at the last refused upload, until an evictor has read it. That upload's bytes are gone by then,
+    /// and a retry would get no further.
     refused: Option<u64>,
     ballast: bool,
 }
 
 impl Room {
-    /// The gate for the file system that holds `dir`. Makes the ballast file there, or goes without one when there is
-    /// no room for it.
+    /// Creates the admission for the file system that holds `dir`. Creates the ballast file there, if space allows.
     ///
     /// # Errors
-    /// When the file system does not say how much room it has.
+    /// The file system does not report its free space.
     pub fn open(fs: Arc<dyn FileSystem>, dir: PathBuf, limits: RoomLimits, clock: Arc<dyn Clock>) -> io::Result<Self> {
         fs.space(&dir)?;
         let room = Self(Arc::new(Inner { fs, clock, dir, limits, state: Mutex::default() }));
@@ -84,25 +83,22 @@ impl Room {
         Ok(room)
     }
 
-    /// Whether an upload may begin or go on; else the reason, for people.
+    /// Checks whether an upload may begin or continue.
     ///
     /// # Errors
-    /// The reason.
+    /// A human-readable reason.
     pub fn admit(&self) -> Result<(), String> {
         match self.look(false) {
             Ok(space) => self.refusal(space).map_or(Ok(()), |why| {
                 self.state().refused = Some(space.available);
                 Err(why)
             }),
-            // Whether there is room the write itself will tell.
+            // The write itself will fail if the disk is full.
             Err(_) => Ok(()),
         }
     }
 
-    /// Gives the ballast's room up, for deletes and GC. Returns whether there was any to give.
-    ///
-    /// # Errors
-    /// What the file system says.
+    /// Frees the ballast's space for deletes and GC. Returns whether there was a ballast.
     pub fn release_ballast(&self) -> io::Result<bool> {
         let mut state = self.state();
         if !state.ballast {
@@ -115,10 +111,7 @@ impl Room {
         Ok(true)
     }
 
-    /// Gives the ballast up when there is less room than a whole group of commits needs. Returns whether it did.
-    ///
-    /// # Errors
-    /// What the file system says.
+    /// Frees the ballast if there is less space than a full commit group needs. Returns whether it did.
     pub fn release_when_low(&self) -> io::Result<bool> {
         if self.look(true)?.available >= COMMIT_ROOM {
             return Ok(false);
@@ -126,10 +119,7 @@ impl Room {
         self.release_ballast()
     }
 
-    /// Takes the ballast's room again when the disk has that much to spare. Returns whether it is in place.
-    ///
-    /// # Errors
-    /// What the file system says.
+    /// Recreates the ballast if the disk can spare the space. Returns whether it is in place.
     pub fn restore_ballast(&self) -> io::Result<bool> {
         let len = self.0.limits.ballast;
         let path = self.ballast();
@@ -147,7 +137,7 @@ impl Room {
             }
             let file = self.0.fs.open(&path, Access::Create);
             if let Err(error) = file.and_then(|file| file.allocate(len).and_then(|()| file.set_len(len))) {
-                // Half a ballast is none: give back what was taken.
+                // A partial ballast does not count, so free its space.
                 let _ = self.0.fs.remove_file(&path);
                 state.ballast = false;
                 return Err(error);
@@ -158,10 +148,7 @@ impl Room {
         Ok(true)
     }
 
-    /// Room at a glance, looked at now.
-    ///
-    /// # Errors
-    /// What the file system says.
+    /// Returns a summary from a fresh reading.
     pub fn status(&self) -> io::Result<RoomStatus> {
         let space = self.look(true)?;
         Ok(RoomStatus {
@@ -172,15 +159,12 @@ impl Room {
         })
     }
 
-    /// What the data directory holds besides blobs. Blocks on the disk.
-    ///
-    /// # Errors
-    /// What the file system says.
+    /// Measures the data directory, excluding blobs. Blocks on the disk.
     pub fn footprint(&self) -> io::Result<crate::footprint::Footprint> {
         crate::footprint::Footprint::measure(&*self.0.fs, &self.0.dir)
     }
 
-    /// Whether uploads are refused, or will be at once: what can be had again elsewhere is gone, or there is none.
+    /// Whether uploads are refused or about to be, with no refetchable content left to evict.
     #[must_use]
     pub fn is_tight(&self) -> bool {
         self.look(true).is_ok_and(|space| {
@@ -198,7 +182,7 @@ impl Room {
         })
     }
 
-    /// What has to be left for uploads to be taken, and how much above that is little.
+    /// Returns the free space required for uploads, and the margin above it.
     fn mark(&self, space: Space) -> (u64, u64) {
         let limits = &self.0.limits;
         let share = u128::from(space.total) * u128::from(100_u8.saturating_sub(limits.refuse_uploads_at)) / 100;
@@ -206,9 +190,9 @@ impl Room {
         (mark, (space.total / MARGIN).min(MAX_MARGIN))
     }
 
-    /// Bytes to be given up by whoever has what can be had again elsewhere, so that uploads are not refused soon; zero while
-    /// there is room to spare, and when the file system does not say. After an upload was refused all the same, because it was
-    /// larger than what there was to spare, it is more, once.
+    /// Returns the bytes of refetchable content to evict so that uploads are not refused soon. Zero while there is
+    /// spare space, or if the free space is unknown. After an upload was refused for exceeding the spare space, the
+    /// next call returns more.
     #[must_use]
     pub fn short_by(&self) -> u64 {
         let Ok(space) = self.look(true) else { return 0 };
@@ -323,7 +307,7 @@ mod tests {
         disk.set_space(Some(Space { total: 64 * GIB, available: 2 * GIB }));
         let room = room(&disk, &dir);
         assert!(room.admit().is_err());
-        // What it had brought is gone again.
+        // The refused upload's bytes are gone again.
         disk.set_space(Some(Space { total: 64 * GIB, available: 32 * GIB }));
         assert_eq!(room.short_by(), (64 * GIB * 5 / 100) - 2 * GIB + 4 * GIB);
         assert_eq!(room.short_by(), 0, "once");

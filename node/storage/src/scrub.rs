@@ -1,9 +1,8 @@
-//! Scrub: reads every byte again, takes damaged blobs out of service, and finds what rows and files do not agree on.
+//! Scrub: rereads every byte, quarantines damaged blobs, and finds mismatches between rows and files.
 //!
-//! Two walks in the order of digests: over the rows, reading the bytes each points at; over the files, looking for the
-//! row of each. The position is kept with the metadata, so a scrub that is stopped, or crashes, goes on near where it
-//! was; a crash loses at most one page of work. What the kernel still has in memory is read from there: a scrub slower
-//! than the turnover of the page cache reads the disk.
+//! It makes two passes in digest order: over the rows, reading each one's bytes, and over the files, looking up each
+//! one's row. The position is stored with the metadata, so a stopped or crashed scrub resumes and loses at most one
+//! page of work. Reads may hit the page cache; a scrub slower than the cache's turnover reads the disk.
 
 use std::io;
 use std::sync::Arc;
@@ -20,13 +19,13 @@ use ground::workers::TaskScope;
 
 pub use wire::node::ScrubReport;
 
-/// Rows or files looked at between two notes of the position.
+/// Rows or files examined between two checkpoints.
 const PAGE: usize = 256;
 
-/// Where the position is kept.
+/// The setting that holds the position.
 const POSITION: &str = "scrub.position";
 
-/// So many blobs in a row that the disk refuses to read are no rot but a broken disk: nothing is moved aside then.
+/// This many unreadable blobs in a row indicate a broken disk, not bit rot. Nothing is quarantined then.
 const UNREADABLE: u32 = 3;
 
 /// One run of a scrub.
@@ -41,7 +40,7 @@ pub struct Scrub {
     progress: tokio::sync::watch::Sender<u64>,
 }
 
-/// Which walk, and the last digest done.
+/// The current pass, and the last digest done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Position {
     Rows(Option<Digest>),
@@ -69,7 +68,7 @@ impl Position {
     }
 }
 
-/// What became of one blob.
+/// The result of checking one blob.
 enum Outcome {
     Good,
     Damaged(Damage),
@@ -91,7 +90,7 @@ impl Scrub {
         Self { progress, ..self }
     }
 
-    /// Goes on where the last run ended, to the end or until the scope stops.
+    /// Resumes from the last position, and runs to the end or until the scope stops.
     ///
     /// # Errors
     /// [`StoreError`]; the position is kept.
@@ -138,7 +137,7 @@ impl Scrub {
         Ok(Some(if page.more { Position::Rows(last) } else { Position::Files(None) }))
     }
 
-    /// Looks at one row; `false` when the scope stops.
+    /// Checks one row. Returns `false` if the scope stops.
     async fn row(&mut self, digest: &Digest, row: &BlobRow) -> Result<bool, StoreError> {
         if row.quarantined.is_some() {
             self.store.note_damaged(*digest);
@@ -148,7 +147,7 @@ impl Scrub {
         let before = (self.report, self.unreadable);
         let mut outcome = self.read(digest, row).await?;
         if matches!(outcome, Outcome::Damaged(Damage::Content)) {
-            // A disk that hiccupped, or a bit that fell over on the way, is no reason to take a blob from those who pull it.
+            // Read again: a transient disk error or a bit flip in transit is no reason to quarantine a blob.
             (self.report, self.unreadable) = before;
             outcome = self.read(digest, row).await?;
         }
@@ -202,7 +201,7 @@ impl Scrub {
         Ok(Outcome::Damaged(Damage::Content))
     }
 
-    /// Waits until the bytes just read are paid for; `false` when the scope stops meanwhile.
+    /// Sleeps as the rate limit requires for the bytes just read. Returns `false` if the scope stops meanwhile.
     async fn pace(&self, read: usize, began: Duration) -> bool {
         let due = Duration::from_secs_f64(read as f64 / self.rate as f64);
         let wait = due.saturating_sub(self.clock.monotonic().saturating_sub(began));
@@ -213,7 +212,7 @@ impl Scrub {
         }
     }
 
-    /// Takes a blob out of service unless it was mended, or went, meanwhile.
+    /// Quarantines a blob unless it was repaired or removed meanwhile.
     async fn take_out(&self, digest: &Digest, row: &BlobRow, damage: Damage) -> Result<bool, StoreError> {
         let act = Act { actor: "scrub".into(), at: self.now(), request: "scrub".into(), via: Default::default() };
         let out = self.store.quarantine(digest, row, damage, act).await?;
@@ -373,7 +372,7 @@ mod tests {
         assert!(!site.store.take_out_if_not_whole(&gone).await.unwrap(), "once");
         site.push(b"gone").await;
         assert!(!site.quarantined(&gone).await);
-        // What was seen before it was pushed again says nothing of what is there now.
+        // Damage seen before the blob was pushed again does not apply to the new copy.
         let old = BlobRow { committed: Timestamp(0), ..seen };
         assert!(!site.store.quarantine(&short, &old, Damage::Content, act()).await.unwrap());
     }

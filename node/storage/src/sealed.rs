@@ -1,5 +1,5 @@
-//! Secrets this node has to know again, as they are kept in its metadata: sealed under a key that follows from the one
-//! it signs with. That key stands in a file beside the metadata, so a copy of the metadata alone gives nothing away.
+//! Seals the secrets in the metadata under a key derived from the node's signing key. That key is in a separate file,
+//! so a copy of the metadata alone reveals nothing.
 
 use std::fmt;
 
@@ -7,10 +7,10 @@ use protocol::identity::NodeSecret;
 use protocol::seam::Entropy;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 
-/// What the key of secrets is derived for.
+/// The key derivation context.
 const CONTEXT: &str = "portolan secrets kept by a node 1";
 
-/// Seals and opens. Shows nothing when printed.
+/// Seals and opens secrets. Its debug output hides the key.
 #[derive(Clone)]
 pub struct Sealer([u8; 32]);
 
@@ -21,7 +21,7 @@ impl fmt::Debug for Sealer {
 }
 
 impl Sealer {
-    /// The one of the node that signs with this.
+    /// Derives the sealer from a node's signing key.
     #[must_use]
     pub fn of(secret: &NodeSecret) -> Self {
         Self(blake3::derive_key(CONTEXT, &secret.seed()))
@@ -31,8 +31,8 @@ impl Sealer {
         UnboundKey::new(&CHACHA20_POLY1305, &self.0).ok().map(LessSafeKey::new)
     }
 
-    /// Seals a secret: it can be opened again for the same purpose alone. `None` when the library refuses, which it does
-    /// for texts of many gigabytes.
+    /// Seals a secret so that it opens only for the same purpose. Returns `None` if the cipher rejects the input, as it
+    /// does for many gigabytes.
     #[must_use]
     pub fn seal(&self, entropy: &dyn Entropy, purpose: &str, secret: &[u8]) -> Option<Vec<u8>> {
         let mut nonce = [0; NONCE_LEN];

@@ -1,7 +1,7 @@
-//! Secrets of a site: passwords, tokens and keys that this node must be able to read again. Any room may keep some.
+//! Secrets of a site: passwords, tokens and keys that this node must be able to read again. Any module may store some.
 //!
-//! A secret is sealed ([`crate::sealed`]) and stored among the node's local values. It is in no record, so no other site
-//! receives it. A back-up contains it, because a back-up contains the metadata and the node's key.
+//! A secret is sealed ([`crate::sealed`]) and stored among the node's local values. It is in no record, so no other
+//! site receives it. A back-up contains it, because a back-up contains the metadata and the node's key.
 
 use protocol::seam::Entropy;
 
@@ -11,7 +11,7 @@ use crate::meta::{MetaError, MetaStore};
 /// The largest secret, in bytes.
 pub const MAX_SECRET: usize = 256 * 1024;
 
-/// Where a secret is stored, and what it may be opened for.
+/// A secret's storage key and the binding under which it opens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecretSlot {
     key: String,
@@ -45,7 +45,7 @@ impl SecretSlot {
 /// record.
 pub type SecretWrite = (String, Option<Vec<u8>>);
 
-/// Why a secret was not stored.
+/// An error in storing a secret.
 #[derive(Debug, thiserror::Error)]
 pub enum SiteSecretError {
     /// It is larger than [`MAX_SECRET`].

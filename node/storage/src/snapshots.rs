@@ -12,7 +12,7 @@ use super::meta::redb::{RedbMeta, SnapshotFolder};
 use super::meta::{MetaError, MetaStore as _};
 use ground::workers::TaskScope;
 
-/// How often the newest snapshot is checked for damage while nothing is committed.
+/// The interval for checking the newest snapshot for damage while nothing is committed.
 const CHECK_EVERY: Duration = Duration::from_secs(24 * 3600);
 
 /// Takes and keeps snapshots of one engine, one at a time. Cheap to clone.
@@ -26,16 +26,16 @@ pub struct Snapshots {
     last: Arc<Mutex<Option<LastSnapshot>>>,
 }
 
-/// What this process knows of the newest snapshot.
+/// This process's knowledge of the newest snapshot.
 #[derive(Clone, Copy, Debug)]
 struct LastSnapshot {
     /// It holds at least this many commits of the process.
     commits: u64,
     /// The time in its file's name.
     named: Option<Timestamp>,
-    /// When it was written, or read and found intact.
+    /// The time it was written, or read and found intact.
     checked: Timestamp,
-    /// When it was last found to hold all commits.
+    /// The last time it was found to hold all commits.
     current: Timestamp,
 }
 
@@ -80,7 +80,7 @@ impl Snapshots {
         self.take(now).await
     }
 
-    /// When the newest snapshot was taken, or last found to be up to date; `None` when there is none.
+    /// Returns the time the newest snapshot was taken or last found up to date, or `None` if there is none.
     #[must_use]
     pub fn newest(&self) -> Option<Timestamp> {
         let named = self.newest_name()?;

@@ -1,8 +1,8 @@
-//! The facade over the engines: the one verified way in for bytes, the one for manifests, and garbage collection.
+//! The facade over the engines: the only verified write path for blobs and for manifests, and garbage collection.
 //!
-//! Order of durability: staged bytes are synced before they get their name, the name is synced before a row points at
-//! it, and a row is gone before its bytes lose their name. Commit and collection of one digest exclude each other by
-//! the digest's lock; who comes second sees what the first left.
+//! Order of durability: staged bytes are synced before they are renamed, the rename is synced before a row points at
+//! it, and a row is removed before its file. The digest's lock serializes commit and collection, so the later one sees
+//! the result of the earlier.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -25,14 +25,14 @@ pub use wire::node::{GcReport, ReclaimableSpace as Coming, TrashContents as InTr
 
 pub use super::reading::SmallBlobRead;
 
-/// Candidates looked at to say what waits: some milliseconds.
+/// Candidates examined to report waiting content, which takes a few milliseconds.
 const LOOKED_AT: usize = 4096;
 
-/// Waits between tries of a write that found the queue full: longer, all together, than a full queue takes.
+/// Delays between retries of a write that found the queue full. Together they outlast a full queue.
 const BUSY_WAITS: [Duration; 4] =
     [Duration::from_millis(50), Duration::from_millis(150), Duration::from_millis(300), Duration::from_millis(500)];
 
-/// Why the store could not keep or give what was asked.
+/// An error from the store.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// The metadata engine.
@@ -46,12 +46,12 @@ pub enum StoreError {
     Uploads(#[from] StagingError),
 }
 
-/// How long things wait for GC.
+/// Grace periods before GC.
 #[derive(Clone, Copy, Debug)]
 pub struct Leases {
     /// A pushed or mounted blob waits this long for a manifest.
     pub blob: Duration,
-    /// A blob said to exist stays at least this long.
+    /// A blob reported to exist stays at least this long.
     pub exists: Duration,
     /// Removed bytes stay in the trash this long.
     pub trash: Duration,
@@ -62,35 +62,35 @@ pub struct Leases {
 /// The engines a store is made of.
 #[derive(Debug)]
 pub struct Engines {
-    /// What is known.
+    /// The metadata engine.
     pub meta: Arc<dyn MetaStore>,
-    /// The bytes.
+    /// The blob engine.
     pub blobs: Arc<dyn BlobStore>,
-    /// Bytes on their way in.
+    /// The upload staging area.
     pub uploads: Uploads,
     /// Shared by all of them.
     pub health: Health,
-    /// The ballast, for when deletes and GC find no room to commit.
+    /// The ballast, for when deletes and GC lack the space to commit.
     pub room: Room,
 }
 
-/// What is wrong with a blob, as far as its finder could see.
+/// The kind of damage found in a blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Damage {
     /// Its bytes are not there, or not as many as its row says.
     Length,
-    /// As many, but others, or the disk does not give them.
+    /// The length is right, but the bytes differ or can't be read.
     Content,
 }
 
-/// How a run of garbage collection goes about it.
+/// The mode of a garbage collection run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GcMode {
     /// It only reports.
     Dry,
-    /// What was deleted has its time, unless the disk is nearly full.
+    /// Deleted content keeps its grace period, unless the disk is nearly full.
     None,
-    /// What was deleted at this site gives its room back now.
+    /// Content deleted at this site is freed now.
     Now,
 }
 
@@ -108,7 +108,7 @@ pub struct Store {
     damaged: damaged::DamagedBlobs,
 }
 
-/// Which bytes stay though no row points at them: rows are still to come that do.
+/// Blobs that are kept without a row, because rows for them are still to come.
 #[derive(Clone, Debug)]
 pub enum SparedBlobs {
     /// None.
@@ -119,8 +119,8 @@ pub enum SparedBlobs {
     RowsOf(Arc<dyn MetaStore>),
 }
 
-/// Whether it is certain that the metadata took nothing. After a failure of the disk or the engine it is not: what was
-/// written may be there after a restart, so its bytes stay.
+/// Whether the metadata certainly wrote nothing. After a disk or engine failure the write may appear after a restart,
+/// so its bytes must stay.
 fn nothing_written<T>(outcome: &Result<T, MetaError>, written: impl FnOnce(&T) -> bool) -> bool {
     match outcome {
         Ok(answer) => !written(answer),
@@ -153,7 +153,7 @@ impl Store {
         }
     }
 
-    /// Has these bytes stay until something else is said. What nobody needs any more is left to the next scrub after that.
+    /// Protects these blobs until the next call. The next scrub after that removes any that are unneeded.
     pub fn spare(&self, spared: SparedBlobs) {
         *self.spared.lock().unwrap_or_else(PoisonError::into_inner) = spared;
     }
@@ -163,7 +163,7 @@ impl Store {
         match spared {
             SparedBlobs::Nothing => false,
             SparedBlobs::All => true,
-            // Where it can't be told, it stays.
+            // Keep the blob if the lookup fails.
             SparedBlobs::RowsOf(meta) => meta.held(digest).await.map_or(true, |row| row.is_some()),
         }
     }
@@ -173,7 +173,7 @@ impl Store {
         if self.is_spared(digest).await { Ok(false) } else { self.engines.blobs.remove(digest).await }
     }
 
-    /// What is known.
+    /// The metadata engine.
     #[must_use]
     pub fn meta(&self) -> &dyn MetaStore {
         &*self.engines.meta
@@ -185,7 +185,7 @@ impl Store {
         &*self.engines.blobs
     }
 
-    /// Bytes on their way in.
+    /// The upload staging area.
     #[must_use]
     pub const fn uploads(&self) -> &Uploads {
         &self.engines.uploads
@@ -203,14 +203,14 @@ impl Store {
         self.clock.now()
     }
 
-    /// Sees to it that a delete can be committed on a full disk: gives the ballast up when there is next to no room.
+    /// Ensures that a delete can commit on a full disk, by freeing the ballast if space is very low.
     pub fn make_room(&self) {
         if let Err(error) = self.engines.room.release_when_low() {
             tracing::warn!(%error, "the ballast file could not be deleted to free space");
         }
     }
 
-    /// Bytes that caches have to give up so that uploads are not refused soon.
+    /// Bytes that caches must evict so that uploads are not refused soon.
     #[must_use]
     pub fn short_of_room(&self) -> u64 {
         self.engines.room.short_by()
@@ -232,23 +232,23 @@ impl Store {
         Ok(self.engines.blobs.open_tree(digest)?)
     }
 
-    /// Reads a blob of at most `most` bytes, whether a row points at it or not, and holds it against its name.
+    /// Reads and verifies a blob of at most `most` bytes, whether or not it has a row.
     ///
     /// # Errors
-    /// [`StoreError::Blobs`] when it can't be opened, or the work was lost. Bytes the disk refuses are
+    /// [`StoreError::Blobs`] when it can't be opened, or the task was lost. Unreadable bytes are
     /// [`SmallBlobRead::Damaged`].
     pub async fn read_small(&self, digest: &Digest, most: u64, scope: &TaskScope) -> Result<SmallBlobRead, StoreError> {
         let Some(blob) = self.open(digest)? else { return Ok(SmallBlobRead::Absent) };
         Ok(SmallBlobRead::read(blob, digest, most, scope).await.map_err(BlobStoreError::from)?)
     }
 
-    /// A blob as a pusher sees it, who will rely on it; see [`MetaStore::hold_blob`].
+    /// Looks up a blob for a pusher who will rely on it; see [`MetaStore::hold_blob`].
     ///
     /// # Errors
     /// [`StoreError::Meta`].
     pub async fn hold(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<BlobRow>, StoreError> {
         let until = self.clock.now().plus(self.leases.exists);
-        // Before the look: a delete that comes after it finds this.
+        // Record this before the lookup, so that a later delete sees it.
         self.told.note(repository, digest, until, self.clock.now());
         let row = self.meta().hold_blob(repository, digest, until, until.plus(self.leases.exists)).await?;
         if row.is_none() {
@@ -257,7 +257,7 @@ impl Store {
         Ok(row)
     }
 
-    /// Room that is on its way back to the disk.
+    /// Returns the disk space that is about to be freed.
     pub async fn coming(&self) -> Result<Coming, StoreError> {
         let waiting = self.meta().waiting(self.clock.now(), LOOKED_AT).await?;
         let Trash { files, bytes, newest } = self.engines.blobs.in_trash().await?;
@@ -265,40 +265,40 @@ impl Store {
         Ok(Coming { waiting, trash: InTrash { blobs: files, bytes, until } })
     }
 
-    /// Whether uploads are refused for want of room, or will be at once.
+    /// Whether uploads are refused for lack of space, or are about to be.
     #[must_use]
     pub fn is_tight(&self) -> bool {
         self.engines.room.is_tight()
     }
 
-    /// When a blob pushed now may be collected, if no manifest names it by then.
+    /// The time at which a blob pushed now may be collected, unless a manifest references it by then.
     #[must_use]
     pub fn lease_end(&self) -> Timestamp {
         self.clock.now().plus(self.leases.blob)
     }
 
-    /// Whether what was pushed then has waited for a manifest that names it as long as it may.
+    /// Whether the lease of a blob pushed at `pushed` has expired.
     #[must_use]
     pub fn is_past_lease(&self, pushed: Timestamp, now: Timestamp) -> bool {
         pushed.plus(self.leases.blob) <= now
     }
 
-    /// When content that loses its last holder now may be collected.
+    /// The time at which content that loses its last holder now may be collected.
     #[must_use]
     pub fn due(&self) -> Timestamp {
         self.clock.now().plus(self.leases.exists)
     }
 
-    /// Makes staged bytes a blob of `repository`; `false` when its project is not there, or is another than the one they are
-    /// for. When it returns `true`, the blob survives a power cut: [`StagedBlob`] proves that its bytes are synced,
-    /// [`BlobStore::commit`] renames the file and syncs its directory, and then [`MetaStore::link_blob`] commits the link
-    /// in a synced transaction. With `storage.sync = off` nothing is synced.
+    /// Commits staged bytes as a blob of `repository`. Returns `false` if its project is absent or not the intended
+    /// one. When it returns `true`, the blob survives a power cut: [`StagedBlob`] proves that its bytes are synced,
+    /// [`BlobStore::commit`] renames the file and syncs its directory, and then [`MetaStore::link_blob`] commits the
+    /// link in a synced transaction. With `storage.sync = off` nothing is synced.
     ///
-    /// What the metadata would refuse is asked before the bytes leave their session, which then stays for another try;
-    /// should it refuse all the same, the session is over and the bytes go.
+    /// Expected refusals are checked before the bytes leave their session, which then stays for a retry. If the
+    /// metadata still refuses, the session ends and the bytes are removed.
     ///
     /// # Errors
-    /// [`StoreError`]; then nothing is promised, and nothing a row points at is missing.
+    /// [`StoreError`]; nothing is promised then, and no row points at missing bytes.
     pub async fn commit_blob(
         &self,
         staged: StagedBlob,
@@ -308,7 +308,7 @@ impl Store {
         self.commit_within(staged, (repository, project), None, act).await
     }
 
-    /// The same for a project with a quota: see [`LinkBlob::quota`].
+    /// Commits a blob within a project's quota: see [`LinkBlob::quota`].
     ///
     /// # Errors
     /// As [`Store::commit_blob`].
@@ -322,7 +322,7 @@ impl Store {
         self.commit(staged, (repository, project), (self.lease_end(), quota), act).await
     }
 
-    /// The same for bytes that this site got by itself: nobody was promised that they stay beyond what needs them.
+    /// Commits a blob that this site fetched itself. No client was promised that it outlives its references.
     ///
     /// # Errors
     /// As [`Store::commit_blob`].
@@ -336,7 +336,7 @@ impl Store {
         self.commit(staged, (repository, project), (lease, None), act).await
     }
 
-    /// What no manifest needs is somebody's to keep ([`Store::keep_cached`]), and has time until then.
+    /// Returns the lease of a fetched blob. An unpinned one gets time for a cache to claim it ([`Store::keep_cached`]).
     async fn lease_of_fetched(&self, repository: &RepositoryName, digest: &Digest) -> Result<Timestamp, StoreError> {
         let is_named = self.meta().pinned_by(repository, digest).await?.is_some();
         Ok(if is_named { self.due() } else { self.lease_end() })
@@ -365,7 +365,7 @@ impl Store {
         Ok(linked?)
     }
 
-    /// Links a blob; comes again while too many writes wait: the client's upload is over by now.
+    /// Links a blob, retrying while the write queue is full, since the client's upload is already complete.
     async fn link(&self, link: LinkBlob) -> Result<bool, MetaError> {
         for wait in BUSY_WAITS {
             match self.meta().link_blob(link.clone()).await {
@@ -376,7 +376,7 @@ impl Store {
         self.meta().link_blob(link).await
     }
 
-    /// Nothing was written about these bytes: they go, unless another holds them. The caller holds the digest's lock.
+    /// Removes bytes for which no row was written, unless they have another holder. The caller holds the digest's lock.
     async fn leave_none(&self, digest: &Digest) {
         let gone = async {
             if self.meta().held(digest).await?.is_none() {
@@ -389,8 +389,8 @@ impl Store {
         }
     }
 
-    /// Gives staged bytes their name. A row vouches for bytes that are there already; without one, or when a scrub
-    /// found them damaged, the bytes just verified take their place. The caller holds the digest's lock.
+    /// Commits staged bytes to the blob store. An existing file is kept only if it has a row and is not quarantined.
+    /// The caller holds the digest's lock.
     async fn place(&self, staged: StagedBlob) -> Result<(), StoreError> {
         let vouched = self.meta().held(staged.digest()).await?.is_some_and(|row| row.quarantined.is_none());
         Ok(self.engines.blobs.commit(staged, !vouched).await?)
@@ -416,7 +416,7 @@ impl Store {
         Ok(published?)
     }
 
-    /// Takes in a manifest that others published; `false` when nothing keeps it (any more). See
+    /// Stores a manifest that another site published. Returns `false` if it is not alive. See
     /// [`MetaStore::receive_manifest`].
     pub async fn receive(&self, publish: PublishManifest) -> Result<bool, StoreError> {
         let staged = self.engines.uploads.stage(publish.bytes.clone(), &publish.digest).await?;
@@ -430,8 +430,8 @@ impl Store {
         Ok(received?)
     }
 
-    /// Makes bytes that are here a blob of another repository; `false` when they are gone, or the project they are for is. The caller
-    /// knows by whose word they belong there.
+    /// Links stored bytes into another repository. Returns `false` if they or the intended project are gone. The caller
+    /// must have established that they belong there.
     pub async fn link_held(
         &self,
         (repository, project): (&RepositoryName, Option<ScopeId>),
@@ -445,9 +445,9 @@ impl Store {
         Ok(self.link(LinkBlob { repository, project, digest: *digest, size, root, lease, act, quota: None }).await?)
     }
 
-    /// Takes a damaged blob out of service: row first, so that nobody is served while the bytes move aside. `row` is
-    /// what the damage was seen under. It is judged again under the digest's lock, so that a blob pushed again
-    /// meanwhile stays; returns whether it was taken out.
+    /// Quarantines a damaged blob, the row first, so that it is not served while the file moves. `row` is the row under
+    /// which the damage was seen. It is checked again under the digest's lock, so a blob pushed again meanwhile stays.
+    /// Returns whether it was quarantined.
     pub(crate) async fn quarantine(
         &self,
         digest: &Digest,
@@ -461,7 +461,8 @@ impl Store {
         }
         let still = match damage {
             Damage::Length => !self.is_whole(digest, row)?,
-            // A push keeps bytes of the right length that a row vouches for: they are those that were read.
+            // A push keeps an existing file that has a row and the right length, so these are still the bytes that were
+            // read.
             Damage::Content => true,
         };
         if still {
@@ -472,8 +473,7 @@ impl Store {
         Ok(still)
     }
 
-    /// Takes a blob out of service whose bytes a reader found missing, or of another length than its row says; returns
-    /// whether it still was so.
+    /// Quarantines a blob that a reader found missing or of the wrong length. Returns whether that was still the case.
     pub async fn take_out_if_not_whole(&self, digest: &Digest) -> Result<bool, StoreError> {
         let Some(row) = self.meta().held(digest).await? else { return Ok(false) };
         let act = Act { actor: "portolan".into(), at: self.now(), request: "read".into(), via: Default::default() };
@@ -484,8 +484,8 @@ impl Store {
         Ok(self.engines.blobs.open_afresh(digest)?.is_some_and(|open| open.size == row.size))
     }
 
-    /// For a rebuild: brings bytes back from the trash that a row points at and that are not whole where they should
-    /// be; what is there instead moves aside. Returns whether there were any in the trash, of the right length.
+    /// For a rebuild: restores a row's missing or incomplete bytes from the trash, and quarantines any current file.
+    /// Returns whether the trash had a copy of the right length.
     pub(crate) async fn revive(&self, digest: &Digest, row: &BlobRow) -> Result<bool, StoreError> {
         let _lock = self.locks.lock(digest).await;
         self.engines.blobs.quarantine(digest).await?;

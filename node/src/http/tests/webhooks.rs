@@ -1,4 +1,4 @@
-//! Webhooks against a receiver of the test's own, and the stream of events. Crashes and meshes are in `tests/it/events`.
+//! Tests of webhooks against a local receiver, and of the event stream. Crashes and meshes are in `tests/it/events`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,8 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// Each request with the status that it got.
 type Received = Arc<Mutex<Vec<(u16, Answer)>>>;
 
-/// A receiver on loopback, and its port. Its answers have a body, and a `Location` that leads back to it.
+/// Starts a receiver on loopback and returns its port. Its responses have a body and a `Location` that points back to
+/// it.
 #[expect(clippy::disallowed_methods, reason = "the task ends with the runtime of its test")]
 async fn receiver(status: impl Fn() -> u16 + Send + 'static) -> (u16, Received) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -238,7 +239,7 @@ impl Follower {
         Self(lines)
     }
 
-    /// The next event; `Null` when the stream has ended.
+    /// Returns the next event, or `Null` when the stream has ended.
     async fn next(&mut self) -> Value {
         loop {
             let line = tokio::time::timeout(PATIENCE, self.0.next_line()).await.unwrap().unwrap().unwrap();

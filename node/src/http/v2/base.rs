@@ -1,7 +1,7 @@
-//! `GET /v2/`: this is a registry, and your credentials are good.
+//! `GET /v2/`: confirms that this is a registry and that the credentials are valid.
 //!
-//! One who shows nothing is asked to log in, because clients find the token service, and `docker login` finds out
-//! whether a password is right, by this answer. Anonymous pulls go on from there with an anonymous token.
+//! A request without credentials gets a challenge, because clients discover the token service, and `docker login`
+//! checks a password, through this response. Anonymous pulls continue with an anonymous token.
 
 use http::{HeaderValue, StatusCode};
 
@@ -13,7 +13,7 @@ use super::{DOCKER_API, json};
 
 pub(super) fn get(call: &Call) -> Result<Response, Error> {
     let version = HeaderValue::from_static("registry/2.0");
-    // Where nobody is listened to, nobody is asked.
+    // The mirror listener ignores credentials, so it sends no challenge.
     if !call.shown && !matches!(call.origin.surface, Surface::Mirror(_)) {
         let error =
             Error::unauthorized(Challenge::default(), "log in, or ask the token service for an anonymous token");

@@ -70,7 +70,7 @@ pub(super) fn is_docker(call: &Call) -> bool {
     call.header(USER_AGENT).is_some_and(|agent| agent.starts_with("docker/"))
 }
 
-/// Docker hides the text of a 503 and asks again for minutes. It prints an error with the code `UNSUPPORTED`, and stops.
+/// Docker hides the text of a 503 and retries for minutes. It prints an error with the code `UNSUPPORTED`, and stops.
 fn refusal(call: &Call, error: BlobError) -> Error {
     if is_docker(call) && matches!(error, BlobError::SiteAway(_)) {
         let message = "a layer of this image is only at sites that can't be reached now: see `portolan why pull IMAGE`";
@@ -79,7 +79,8 @@ fn refusal(call: &Call, error: BlobError) -> Error {
     error.into()
 }
 
-/// What is small is read, or found in memory, before the head is sent: it can still fail as an answer, and costs one read.
+/// Builds the response body. A small part is loaded before the headers are sent, so a failure can still become an error
+/// response, and it costs one read.
 async fn body(call: &Call, open: OpenBlob, pieces: Vec<Piece>) -> Result<Body, Error> {
     match pieces.as_slice() {
         [] => Ok(Body::empty()),
@@ -93,7 +94,7 @@ async fn body(call: &Call, open: OpenBlob, pieces: Vec<Piece>) -> Result<Body, E
             let mut block = call.app.blocks.take(len);
             match open.file.read_cached_at(block.space(), part.start) {
                 Ok(read) if read == len => Ok(Body::full(block.into_bytes())),
-                // Partly cached, or not at all: the disk has to be waited for.
+                // Not fully cached, so wait for the disk.
                 Ok(_) => Box::pin(wait_for(call, open, block, part.start)).await,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     Box::pin(wait_for(call, open, block, part.start)).await
@@ -114,14 +115,14 @@ async fn wait_for(call: &Call, open: OpenBlob, mut block: Block, at: u64) -> Res
     Ok(Body::full(read.await.map_err(Error::internal)?.map_err(Error::internal)?.into_bytes()))
 }
 
-/// Text nobody could foresee, so that no blob can be made to contain it.
+/// Returns an unpredictable multipart boundary, so that no blob can be crafted to contain it.
 fn boundary(call: &Call) -> String {
     let mut bytes = [0; 16];
     call.app.parts.entropy.fill(&mut bytes);
     format!("{:032x}", u128::from_be_bytes(bytes))
 }
 
-/// One who may push will rely on the answer, so for them the blob is kept a while.
+/// Handles HEAD. A caller with push rights relies on the response, so the blob is then retained for a while.
 pub(super) async fn head(call: &Call, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?;
     let blob = match call.may::<PushRight>(name) {
@@ -140,7 +141,7 @@ pub(super) async fn head(call: &Call, name: &RepositoryName, digest: &Digest) ->
     Ok(response)
 }
 
-/// On a store that takes no writes nothing can be kept for a push, which can't succeed anyway; reads go on.
+/// A read-only store can't retain a blob for a push, which would fail anyway. Reads continue.
 const fn is_read_only(error: &BlobError) -> bool {
     matches!(error, BlobError::Fault(InternalFault::Store(StoreError::Meta(MetaError::ReadOnly(_)))))
 }

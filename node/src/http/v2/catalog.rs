@@ -1,4 +1,4 @@
-//! `GET /v2/_catalog`: repositories, for those who may see them.
+//! `GET /v2/_catalog`: the repositories visible to the caller.
 
 use serde_json::json;
 

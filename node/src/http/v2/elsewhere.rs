@@ -1,8 +1,8 @@
-//! Reads of another registry's content: which project stands for it, and whether it is for whoever asks.
+//! Routes reads of another registry's content to a proxy project that the caller may use.
 //!
-//! Container runtimes show mirrors no credentials. So those without an account are given what is public twice: by the
-//! project, and by what is said of the upstream. What nobody stands for is answered as absent, and the client goes on
-//! to that registry itself.
+//! Container runtimes send no credentials to mirrors. Anonymous clients therefore get content only if both the project
+//! and the upstream are marked public. Content without a proxy project is reported as not found, and the client falls
+//! back to that registry.
 
 use http::header::LINK;
 use http::{HeaderName, HeaderValue, Method};
@@ -23,7 +23,7 @@ pub(super) struct Elsewhere {
     projects: Vec<MirrorProject>,
 }
 
-/// What a request means by `ns`, or by the listener it came in at; `None`: this node's own.
+/// Resolves the registry named by `ns` or by the listener. `None` means this node's own content.
 pub(super) fn find(call: &Call) -> Result<Option<Elsewhere>, Error> {
     let reads = matches!(*call.method(), Method::GET | Method::HEAD);
     let ns = if let Surface::Mirror(ns) = &call.origin.surface {
@@ -45,7 +45,7 @@ pub(super) fn find(call: &Call) -> Result<Option<Elsewhere>, Error> {
         }
         ns.to_owned()
     };
-    // Whether this is a registry at all is asked without a name.
+    // The base route has no repository name.
     let Some(below) = below(call) else { return Ok(None) };
     if below == "_catalog" {
         return if matches!(call.origin.surface, Surface::Mirror(_)) { Err(Error::no_route()) } else { Ok(None) };
@@ -59,14 +59,15 @@ fn below(call: &Call) -> Option<&str> {
 }
 
 impl Elsewhere {
-    /// The route in a project that stands for the registry and that the caller may pull from: the one that the path names,
-    /// or else the first. `None`: there is none. The reason is not told.
+    /// Returns the route in a proxy project that the caller may pull from: the one named in the path, or else the
+    /// first. Returns `None` if there is none, without revealing the reason.
     pub(super) fn route(&self, call: &Call, asked: &Route) -> Option<Route> {
         let (below, name) = (below(call)?, asked.repository()?);
-        // Clients of the mirror listener can't put anything in front of a name.
+        // Clients of the mirror listener can't prefix a repository name.
         let is_mirror = matches!(call.origin.surface, Surface::Mirror(_));
         if let Some(project) = self.projects.iter().find(|project| !is_mirror && project.is_named_in(name)) {
-            // A runtime logs in only after a challenge. That reveals a private project, so it takes the setting.
+            // A runtime logs in only after a challenge. That reveals a private project, so it requires the `in_path`
+            // setting.
             if project.in_path.is_some() || call.gate().allows(&call.principal, RepositoryAction::Pull, name) {
                 return Some(asked.clone());
             }
@@ -79,7 +80,7 @@ impl Elsewhere {
         })
     }
 
-    /// Says whose content it is.
+    /// Marks the response with the registry that the content belongs to.
     pub(super) fn named(&self, mut answer: Response) -> Response {
         if let Ok(ns) = HeaderValue::try_from(&self.ns) {
             answer.headers_mut().insert(OCI_NAMESPACE, ns);
@@ -98,7 +99,7 @@ impl Elsewhere {
     }
 }
 
-/// Nothing of that registry is here for whoever asks.
+/// Returns the response for a caller that can get no content of that registry here.
 pub(super) fn nothing(route: &Route) -> Result<Response, Error> {
     let code = match route {
         Route::Manifest { .. } => "MANIFEST_UNKNOWN",

@@ -1,29 +1,29 @@
-//! Paths and ranges as answers name them. Always relative: behind a proxy only the client knows the host.
+//! Paths and ranges for response headers. Paths are always relative: behind a proxy only the client knows the host.
 
 use protocol::{Digest, RepositoryName};
 
 use crate::registry::UploadId;
 
-/// Where a session goes on: its id stands in the path.
+/// Returns the path of an upload session.
 #[must_use]
 pub fn upload(repository: &RepositoryName, id: &UploadId) -> String {
     format!("/v2/{repository}/blobs/uploads/{id}")
 }
 
-/// Where a blob can be pulled.
+/// Returns the path of a blob.
 #[must_use]
 pub fn blob(repository: &RepositoryName, digest: &Digest) -> String {
     format!("/v2/{repository}/blobs/{digest}")
 }
 
-/// Where a manifest can be pulled.
+/// Returns the path of a manifest.
 #[must_use]
 pub fn manifest(repository: &RepositoryName, digest: &Digest) -> String {
     format!("/v2/{repository}/manifests/{digest}")
 }
 
-/// `Range` of a session that has `offset` bytes: the last byte, included. Nothing yet can't be said in this form;
-/// clients expect `0-0` for it.
+/// Returns the inclusive `Range` of a session with `offset` bytes. The format can't express an empty range; clients
+/// expect `0-0` for it.
 #[must_use]
 pub fn progress(offset: u64) -> String {
     format!("0-{}", offset.saturating_sub(1))

@@ -22,18 +22,18 @@ use services::proxy::SourceTime;
 const OCI_SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
 const OCI_TAG: HeaderName = HeaderName::from_static("oci-tag");
 
-/// A tag may move at any moment; a digest never does, but who may read it does.
+/// A tag may move at any time. A digest can't, but access to it may change.
 const CACHE: &str = "no-cache";
 
 /// A manifest of this size takes milliseconds to parse and store, so that is done off the threads that serve pulls.
 const LARGE: usize = 256 << 10;
 
-/// `Accept` is not looked at: a registry has one form of a manifest, and refusing it helps nobody.
+/// Ignores `Accept`: a manifest has only one representation, and rejecting the request would not help the client.
 pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Reference) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?.for_manifest(is_signer(call), call.is_head());
     let reserve = |bytes: u64| match bytes {
         0..=budget::SMALL => Some(None),
-        // One copy is held for the answer, and one waits to be parsed.
+        // One copy is held for the response, and one waits to be parsed.
         _ => call.app.unread.take(surveys::party(call), 2 * bytes).map(Some),
     };
     let served =
@@ -106,7 +106,7 @@ fn refusal(call: &Call, error: ManifestError) -> Error {
     error.into()
 }
 
-/// What another registry says of a manifest, to who asks for no more.
+/// Builds a headers-only response from another registry's description of a manifest.
 fn described(digest: &Digest, media_type: &MediaType, size: u64) -> Response {
     let mut response = bare(StatusCode::OK);
     set_digest(&mut response, digest);
@@ -117,7 +117,8 @@ fn described(digest: &Digest, media_type: &MediaType, size: u64) -> Response {
     response
 }
 
-/// In the form of the distribution specification. What can't stand in a header is left out of it.
+/// Builds a `Warning` value as the distribution specification defines it. Drops characters that are invalid in a
+/// header.
 fn warning(text: &str) -> Option<HeaderValue> {
     let plain = text.chars().filter(|c| (' '..='~').contains(c) && !matches!(c, '"' | '\\'));
     HeaderValue::try_from(format!("299 - \"{}\"", plain.collect::<String>())).ok()
@@ -178,7 +179,7 @@ fn created(name: &RepositoryName, pushed: &PushedManifest) -> Response {
     response
 }
 
-/// Where the change was first made, if another registry's replication rule sends it.
+/// Returns the origin of the change, if another registry's replication rule sent it.
 fn origin(call: &Call) -> Option<&str> {
     call.headers().get(services::proxy::REPLICATED_FROM)?.to_str().ok()
 }
@@ -215,7 +216,8 @@ pub(super) async fn delete(call: &Call, name: &RepositoryName, reference: &Refer
     Ok(response)
 }
 
-/// Tells who deleted a part of an index that it goes with the index. The form is the distribution specification's.
+/// Builds the `Warning` that a deleted child of an index is served until the index is deleted, in the format of the
+/// distribution specification.
 fn still_served(index: Digest) -> Option<HeaderValue> {
     let text = format!("299 - \"deleted, but still served until the index {index} is deleted too\"");
     HeaderValue::from_maybe_shared(Bytes::from(text)).ok()

@@ -1,6 +1,6 @@
 //! `/v2/`: the OCI distribution API.
 //!
-//! `answer` reads the path once ([`route`]), finds out who is asking, and calls the handler of route and method.
+//! `answer` parses the path once ([`route`]), authenticates the caller, and dispatches by route and method.
 //!
 //! A read that names another registry by `ns`, or arrives at the mirror listener, is served by that registry's proxy
 //! project (`elsewhere`). Without such a project it is not found.
@@ -34,7 +34,7 @@ use route::{Route, RouteError};
 const DOCKER_CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
 const DOCKER_API: HeaderName = HeaderName::from_static("docker-distribution-api-version");
 
-/// The route's label for the metrics, and the answer.
+/// Returns the route's metrics label and the response.
 pub(super) async fn answer(call: &mut Call, body: &mut Receiving) -> (&'static str, Result<Response, Error>) {
     let elsewhere = match elsewhere::find(call) {
         Ok(elsewhere) => elsewhere,
@@ -53,7 +53,7 @@ pub(super) async fn answer(call: &mut Call, body: &mut Receiving) -> (&'static s
         _ => RepositoryAction::Push,
     };
     let help = || match route.repository() {
-        // Which project stands for a registry is not for everybody to know.
+        // The challenge must not reveal which project proxies a registry.
         _ if elsewhere.is_some() => Challenge::default(),
         Some(name) => Challenge::repository(name, action),
         None if route == Route::Catalog => Challenge::catalog(),
@@ -68,7 +68,7 @@ pub(super) async fn answer(call: &mut Call, body: &mut Receiving) -> (&'static s
     (label, answer.map(|answer| elsewhere.named(answer)))
 }
 
-/// A path that is none is told so at once; what depends on grammar is told only to those whose credentials are good.
+/// Rejects an unknown path at once. Syntax errors are reported only after the credentials are validated.
 async fn refuse(call: &mut Call, error: RouteError) -> Result<Response, Error> {
     if error != RouteError::Unknown {
         call.identify(Challenge::default).await?;
@@ -116,21 +116,21 @@ fn note_refusal(call: &Call, permit: &Permit<PullRight>, reference: &protocol::R
     call.registry().note_refused_pull(permit, reference, why, &call.id);
 }
 
-/// An answer without a body.
+/// Builds a response without a body.
 fn bare(status: StatusCode) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;
     response
 }
 
-/// Sets a header whose text we made; what can't stand in a header (it never does) is left out.
+/// Sets a header to server-generated text. Skips an invalid value, which never occurs.
 fn set(response: &mut Response, name: HeaderName, text: String) {
     if let Ok(value) = HeaderValue::try_from(text) {
         response.headers_mut().insert(name, value);
     }
 }
 
-/// `Docker-Content-Digest` and the matching `ETag`.
+/// Sets `Docker-Content-Digest` and the matching `ETag`.
 fn set_digest(response: &mut Response, digest: &Digest) {
     let tag = etag(digest);
     let bare = HeaderValue::from_str(tag.trim_matches('"'));
@@ -162,7 +162,7 @@ fn not_modified(digest: &Digest, cache: &'static str) -> Response {
     response
 }
 
-/// A JSON answer.
+/// Builds a JSON response.
 fn json(kind: &'static str, bytes: Vec<u8>) -> Response {
     let mut response = Response::new(Body::full(bytes));
     response.headers_mut().insert(http::header::CONTENT_TYPE, HeaderValue::from_static(kind));

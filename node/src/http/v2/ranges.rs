@@ -1,4 +1,4 @@
-//! From a blob and the conditions of a request to the head and the pieces of an answer. Pure: no file is touched.
+//! Plans the headers and body parts of a blob response from the request's conditions. Does no I/O.
 
 use http::header::{ACCEPT_RANGES, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, StatusCode};
@@ -8,10 +8,10 @@ use super::super::body::Piece;
 use super::super::error::Error;
 use super::etag;
 
-/// `Cache-Control` of every answer about a blob.
+/// `Cache-Control` of every blob response.
 pub(super) const CACHE: &str = "private, max-age=31536000, immutable";
 
-/// What is sent of a blob.
+/// The planned response for a blob.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) status: StatusCode,
@@ -19,17 +19,17 @@ pub(super) struct Plan {
     pub(super) pieces: Vec<Piece>,
 }
 
-/// Headers of every answer about a blob.
+/// Sets the headers common to all blob responses.
 pub(super) fn describe(headers: &mut HeaderMap, length: u64) {
     headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
-    // Not `public`: who may read it is asked each time.
+    // Not `public`: each read must be authorized.
     headers.insert(CACHE_CONTROL, HeaderValue::from_static(CACHE));
 }
 
-/// Plans the answer for a blob of `size` bytes. `boundary` separates the parts when there are several: text that the
-/// blob can't be made to contain, so it is asked for only then.
+/// Plans the response for a blob of `size` bytes. `boundary` is called only for a multipart response, and must return
+/// text that the blob can't be crafted to contain.
 ///
 /// # Errors
 /// 416 when no part of the range lies inside the blob.
@@ -40,7 +40,7 @@ pub(super) fn plan(
     if_range: Option<&str>,
     boundary: impl FnOnce() -> String,
 ) -> Result<Plan, Error> {
-    // A range of another version is none; a date never fits, since blobs have no other validator than their digest.
+    // Ignore the range if `If-Range` does not match. A date never matches, since the digest is a blob's only validator.
     let range = range.filter(|_| if_range.is_none_or(|tag| tag.trim() == etag(digest)));
     let asked = range.map_or(RangeSet::Whole, |range| RangeSet::parse(range, size));
     let mut headers = HeaderMap::with_capacity(12);

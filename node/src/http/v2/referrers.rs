@@ -1,4 +1,4 @@
-//! `GET …/referrers/<digest>`: an image index of what speaks about a manifest; empty when nothing does.
+//! `GET …/referrers/<digest>`: an image index of a manifest's referrers, empty if there are none.
 
 use std::collections::BTreeMap;
 
@@ -18,15 +18,15 @@ use crate::registry::{Listing, Referrer};
 
 const OCI_FILTERS_APPLIED: HeaderName = HeaderName::from_static("oci-filters-applied");
 
-/// A page is an image index, and clients read no index of more.
+/// Maximum size of a page. It is an image index, and clients reject larger ones.
 const MAX_BODY: usize = MAX_BYTES;
 
-/// What stands behind the entries.
+/// The JSON that follows the entries.
 const END: &[u8] = b"]}";
 
 pub(super) async fn get(call: &Call, name: &RepositoryName, subject: &Digest) -> Result<Response, Error> {
     let (permit, registry) = (call.permit::<PullRight>(name)?, call.registry());
-    // To wait for another registry takes time and no work, to find nothing takes neither.
+    // Bypass the list query queue: waiting for an upstream costs time but no work, and an empty result costs neither.
     if registry.asks_for_referrers(name) || !registry.is_spoken_about(&permit, subject).await? {
         return page_of(call, name, subject).await;
     }
@@ -41,7 +41,7 @@ async fn page_of(call: &Call, name: &RepositoryName, subject: &Digest) -> Result
     // A `+` that a client forgot to encode arrives as a space, which no media type has.
     let filter = query.one("artifactType")?.filter(|text| !text.is_empty()).map(|text| text.replace(' ', "+"));
     let media_type = filter.as_deref().map(str::parse::<MediaType>);
-    // A filter that is no media type fits nothing.
+    // A filter that is not a media type matches nothing.
     let nothing = asked.is_empty() || matches!(media_type, Some(Err(_)));
     let listing = if nothing {
         Listing { items: Vec::new(), more: false }
@@ -62,8 +62,8 @@ async fn page_of(call: &Call, name: &RepositoryName, subject: &Digest) -> Result
     Ok(response)
 }
 
-/// The index, and how many of the items it holds: at least one, if there are any. Annotations that are too long for a
-/// page of their own are left out: a page nobody can read would end the listing for everyone.
+/// Returns the index and the number of items in it: at least one, if there are any. Annotations too large for a page of
+/// their own are dropped, because an unreadable page would end the listing for all clients.
 fn index(listing: &Listing<Referrer>) -> Result<(Vec<u8>, usize), Error> {
     let mut body = format!(r#"{{"schemaVersion":2,"mediaType":"{OCI_INDEX}","manifests":["#).into_bytes();
     let mut shown = 0;
@@ -128,7 +128,7 @@ mod tests {
     fn no_page_is_longer_than_a_manifest_may_be() {
         let page = |items: Vec<Referrer>| index(&Listing { items, more: false }).unwrap();
         let alone = page(vec![referrer(1, 0)]).0.len();
-        // Filled up to the last byte, and one byte more.
+        // Exactly at the limit, and one byte over.
         for (over, shown) in [(0, 2), (1, 1)] {
             let entry = alone - page(vec![]).0.len();
             let second = referrer(2, MAX_BODY - alone - entry - 1 + over);

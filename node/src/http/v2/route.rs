@@ -1,8 +1,8 @@
-//! Paths below `/v2/`, read once, by hand: names hold slashes, so the end of the path decides.
+//! A hand-written parser for paths below `/v2/`. Names contain slashes, so the end of the path selects the route.
 //!
-//! Each resource has one path. Anything that is not that path byte for byte (an encoded slash, `..`, `//`, a missing or
-//! an extra slash) is no route at all, so no two spellings can be judged differently (CVE-2020-29662, CVE-2026-26205).
-//! The one exception is the colon of a digest, which client libraries escape; it changes no repository's name.
+//! Each resource has exactly one path. Any other spelling (an encoded slash, `..`, `//`, a missing or an extra slash)
+//! matches no route, so two spellings can't be authorized differently (CVE-2020-29662, CVE-2026-26205). The one
+//! exception is the colon of a digest, which client libraries escape; it can't change a repository name.
 
 use std::borrow::Cow;
 
@@ -13,10 +13,10 @@ use protocol::{Digest, Reference, RepositoryName};
 
 use crate::registry::UploadId;
 
-/// What a path below `/v2/` names.
+/// A parsed path below `/v2/`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// `/v2/`: is this a registry, and are my credentials good.
+    /// `/v2/`: the API and credentials check.
     Base,
     /// `/v2/_catalog`.
     Catalog,
@@ -60,31 +60,31 @@ pub enum Route {
     },
 }
 
-/// Why a path is no route.
+/// An error in parsing a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RouteError {
-    /// Nothing is there.
+    /// No route matches.
     #[error("there is nothing at this path")]
     Unknown,
-    /// The shape is right, the repository name is not.
+    /// The repository name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// The shape is right, the digest is not.
+    /// The digest is invalid.
     #[error(transparent)]
     Digest(#[from] DigestError),
-    /// The shape is right, tag or digest are not.
+    /// The tag or digest is invalid.
     #[error(transparent)]
     Reference(#[from] ReferenceError),
-    /// The shape is right, and no upload session has such an id.
+    /// The upload session id is invalid.
     #[error("there is no such upload session; it may have expired: start a new one")]
     UploadId,
-    /// The path at which uploads begin, without its last slash.
+    /// The path that starts an upload, without its trailing slash.
     #[error("an upload begins at …/blobs/uploads/, with a slash at the end")]
     UploadsWithoutSlash,
 }
 
 impl Route {
-    /// Reads a whole path, which starts with `/v2/`.
+    /// Parses a full path, which starts with `/v2/`.
     pub fn parse(path: &str) -> Result<Self, RouteError> {
         let rest = path.strip_prefix("/v2/").ok_or(RouteError::Unknown)?;
         match rest {
@@ -134,7 +134,7 @@ impl Route {
         }
     }
 
-    /// The name under which requests are counted.
+    /// The route's label in the request metrics.
     #[must_use]
     pub const fn label(&self) -> &'static str {
         match self {
@@ -149,7 +149,7 @@ impl Route {
         }
     }
 
-    /// What `Allow` says about it.
+    /// The value of the `Allow` header.
     #[must_use]
     pub const fn methods(&self) -> &'static str {
         match self {
@@ -162,8 +162,8 @@ impl Route {
     }
 }
 
-/// A name as it stands in a path. One that could be another spelling of something is no path; one that merely breaks
-/// the grammar is told so.
+/// Parses a repository name from a path. A non-canonical spelling is an unknown route; any other invalid name is a name
+/// error.
 fn repository(name: &str) -> Result<RepositoryName, RouteError> {
     name.split('/').try_for_each(canonical)?;
     Ok(name.parse()?)

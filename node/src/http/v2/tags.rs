@@ -13,7 +13,7 @@ use crate::policy::PullRight;
 pub(super) async fn get(call: &Call, name: &RepositoryName) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?;
     let asked = Asked::read(&call.query()?, call.app.parts.settings.page)?;
-    // Also for a page of nothing: whether the repository is there is part of the answer.
+    // Query even for an empty page: the response also shows whether the repository exists.
     let listing = call.registry().tags(&permit, asked.last.clone(), asked.n).await?;
     let items = if asked.is_empty() { &[] } else { listing.items.as_slice() };
     let body = json!({ "name": name, "tags": items }).to_string();

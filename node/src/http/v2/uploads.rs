@@ -1,7 +1,7 @@
-//! `…/blobs/uploads/`: every way to bring a blob in.
+//! `…/blobs/uploads/`: blob uploads and mounts.
 //!
-//! Who is asking, and whether they may, is settled before a byte of a body is read, whatever its length; a client that
-//! waits for `100 Continue` has sent none by then.
+//! The caller is authenticated and authorized before any of the body is read, whatever its length. A client that waits
+//! for `100 Continue` has sent no body by then.
 
 use http::header::{CONTENT_RANGE, LOCATION, RANGE};
 use http::{HeaderName, StatusCode};
@@ -22,7 +22,7 @@ use crate::registry::{MountOutcome, ReceivedBlob, SessionInfo, UploadError, Uplo
 
 const DOCKER_UPLOAD_UUID: HeaderName = HeaderName::from_static("docker-upload-uuid");
 
-/// Begins a session, mounts a blob, or takes a whole blob at once.
+/// Starts a session, mounts a blob, or accepts a monolithic upload.
 pub(super) async fn post(call: &Call, name: &RepositoryName, body: &mut Receiving) -> Result<Response, Error> {
     let query = call.query()?;
     let from = query.one("from")?.and_then(|text| text.parse().ok());
@@ -34,10 +34,10 @@ pub(super) async fn post(call: &Call, name: &RepositoryName, body: &mut Receivin
         let digest: Digest = text.parse()?;
         if query.one("from")?.is_none_or(str::is_empty) {
             let source = any_source(call, digest).await;
-            // Rights may have changed during the wait for a turn.
+            // Rights may have changed while the request was queued.
             return mount(call, &call.permit::<PushRight>(name)?, &digest, source.as_ref()).await;
         }
-        // A source that can't be a name is like one that may not be read: a session begins instead.
+        // An invalid source name is treated like an unreadable source: a session starts instead.
         return mount(call, &permit, &digest, from.as_ref()).await;
     }
     if let Some(text) = query.one("digest")? {
@@ -54,7 +54,7 @@ async fn begin(call: &Call, permit: &Permit<PushRight>, algorithm: Algorithm) ->
     Ok(progress(StatusCode::ACCEPTED, &session))
 }
 
-/// A repository from which the caller may mount a blob. If the search fails, the client uploads the blob.
+/// Finds a repository from which the caller may mount a blob. If the search fails, the client uploads the blob.
 async fn any_source(call: &Call, digest: Digest) -> Option<RepositoryName> {
     let found = surveys::answer(call, move |call| async move {
         Ok(call.registry().find_mount_source(call.gate(), &call.principal, &digest).await?)
@@ -84,9 +84,9 @@ async fn mount(
     }
 }
 
-/// A token that was never asked for the source, shown by an account that may read it: another token makes the mount
-/// possible, so the client is told which. It learns its own account's right and nothing about the source. All others
-/// get a session, so one who asked and was not granted the source is not sent back for ever.
+/// Challenges the client to get a wider token if its token was not requested for the source but its account may read
+/// the source. This reveals the account's own right and nothing about the source. All other clients get a session, so a
+/// client that was denied the source is not challenged in a loop.
 fn wider_token_helps(call: &Call, name: &RepositoryName, from: &RepositoryName) -> Result<(), Error> {
     let asked = call.principal.scope_names(from);
     if asked || !call.gate().allows(&call.principal, RepositoryAction::Pull, from) {
@@ -110,14 +110,14 @@ async fn whole(
     finish(call, permit.repository(), writer, digest).await
 }
 
-/// How far a session has come.
+/// Returns the progress of a session.
 pub(super) async fn get(call: &Call, name: &RepositoryName, id: &UploadId) -> Result<Response, Error> {
     let permit = call.permit::<PushRight>(name)?;
     let session = call.registry().upload(&permit, id).await.map_err(|error| Error::upload(error, name))?;
     Ok(progress(StatusCode::NO_CONTENT, &session))
 }
 
-/// The next chunk, or a stream of what there is.
+/// Appends the next chunk, or a streamed body.
 pub(super) async fn patch(
     call: &Call,
     name: &RepositoryName,
@@ -129,7 +129,7 @@ pub(super) async fn patch(
     let opened = call.registry().open_upload(&permit, id).await;
     let mut writer = opened.map_err(|error| Error::upload(error, name))?;
     if chunk.is_some() {
-        // It says where it belongs, so it is sent again from there.
+        // A chunk carries its offset, so the client resends it from there.
         writer = writer.without_checkpoints();
     }
     in_order(&writer, chunk, name)?;
@@ -138,7 +138,7 @@ pub(super) async fn patch(
     Ok(progress(StatusCode::ACCEPTED, &session))
 }
 
-/// The last chunk, if there is one left, and the end of the session.
+/// Appends the last chunk, if any, and completes the session.
 pub(super) async fn put(
     call: &Call,
     name: &RepositoryName,
@@ -149,16 +149,16 @@ pub(super) async fn put(
     let digest = named_digest(&call.query()?)?;
     let chunk = chunk(call)?;
     let opened = call.registry().open_upload(&permit, id).await;
-    // Sent again as it was when it breaks off.
+    // The client resends the whole request if it is interrupted.
     let mut writer = opened.map_err(|error| Error::upload(error, name))?.without_checkpoints();
     in_order(&writer, chunk, name)?;
     append(&mut writer, body, chunk).await?;
     finish(call, name, writer, digest).await
 }
 
-/// Gives a session up.
+/// Cancels a session.
 pub(super) async fn delete(call: &Call, name: &RepositoryName, id: &UploadId) -> Result<Response, Error> {
-    // Who began it may end it: the right to push, not the right to delete content.
+    // Cancelling needs the right to push, not the right to delete content.
     let permit = call.permit::<PushRight>(name)?;
     call.registry().cancel_upload(&permit, id).await.map_err(|error| Error::upload(error, name))?;
     Ok(bare(StatusCode::NO_CONTENT))
@@ -169,7 +169,7 @@ fn named_digest(query: &Query<'_>) -> Result<Digest, Error> {
     Ok(query.one("digest")?.ok_or_else(missing)?.parse()?)
 }
 
-/// Which part of the blob the body is, when the client says so, and says the same by `Content-Length`.
+/// Returns the chunk's range from `Content-Range`, if present. It must agree with `Content-Length`.
 fn chunk(call: &Call) -> Result<Option<ByteRange>, Error> {
     let Some(header) = call.headers().get(CONTENT_RANGE) else { return Ok(None) };
     let Some(range) = header.to_str().ok().and_then(parse_chunk) else {
@@ -195,7 +195,7 @@ fn in_order(writer: &Writer, chunk: Option<ByteRange>, name: &RepositoryName) ->
     }
 }
 
-/// Appends the body. When it breaks, or is not as long as it said, the writer is dropped with it and the session stays
+/// Appends the body. If the body fails or differs from its declared length, the writer is dropped and the session stays
 /// at its last checkpoint.
 async fn append(writer: &mut Writer, body: &mut Receiving, chunk: Option<ByteRange>) -> Result<(), Error> {
     let claimed = chunk.map(ByteRange::len);

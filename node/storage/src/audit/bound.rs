@@ -1,4 +1,4 @@
-//! How much the audit log takes when nobody said how long its entries are kept. Owns no state.
+//! Size limit of the audit log when no retention is configured.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use super::words::EventType;
 
 const HOUR: u64 = 3_600_000;
 
-/// The purge after which the log takes no more than `most` bytes, or little more: whole hours are kept. `None`: it takes no
-/// more now.
+/// Returns the purge that shrinks the log to about `most` bytes, keeping whole hours. Returns `None` if the log already
+/// fits.
 pub(super) fn purge(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -31,7 +31,7 @@ pub(super) fn purge(
         is_too_much
     });
     let goes = goes.count();
-    // The file that is written to stays, whatever it takes.
+    // The active file is kept, whatever its size.
     let Some(first) = files.get(goes.min(files.len().saturating_sub(1))).filter(|_| goes > 0) else { return Ok(None) };
     let Some(since) = begins(fs, dir, first)? else { return Ok(None) };
     let hours = now.0.saturating_sub(since.0).div_ceil(HOUR).max(1);
@@ -45,7 +45,7 @@ pub(super) fn purge(
     }))
 }
 
-/// When the first entry of a file was written.
+/// Returns the time of a file's first entry.
 fn begins(fs: &dyn FileSystem, dir: &Path, segment: &Segment) -> Result<Option<Timestamp>, AuditError> {
     let file = fs.open(&dir.join(Segment::name(segment.first)), Access::Read)?;
     let mut lines = Lines::new(Arc::clone(&file), 0, segment.len);

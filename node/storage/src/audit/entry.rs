@@ -1,7 +1,7 @@
-//! What a line of the audit log says. Owns no state: pure text.
+//! The line format of the audit log.
 //!
-//! A line is one JSON object that ends in `,"chain":"<64 hex digits>"}`. The chain value is BLAKE3 over the chain value
-//! of the line before and the bytes of this one up to that ending, so nobody has to agree on how JSON is written.
+//! A line is one JSON object that ends in `,"chain":"<64 hex digits>"}`. The chain value is BLAKE3 over the previous
+//! line's chain value and this line's bytes up to that ending, so no canonical JSON form is needed.
 
 use std::fmt;
 use std::str::FromStr;
@@ -20,24 +20,24 @@ const NAME: usize = 512;
 /// Longest value of `before` and `after`, in bytes of JSON.
 const VALUE: usize = 4096;
 
-/// What stands between a line's content and its chain value.
+/// The separator between a line's content and its chain value.
 const CHAIN: &[u8] = b",\"chain\":\"";
 
 /// Bytes after the content: [`CHAIN`], 64 digits, and `"}` with the end of the line.
 const ENDING: usize = CHAIN.len() + 64 + 3;
 
-/// The value that stands for a line and all lines before it.
+/// A hash that covers a line and all lines before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Chain([u8; 32]);
 
-/// Text that is no chain value.
+/// An error in parsing a chain value.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("a chain value must be 64 lower-case hex digits")]
 pub struct NotAChain;
 
 impl Chain {
-    /// The value of a line with this content after one with `self`.
+    /// Returns the chain value of a line with `content` that follows `self`.
     #[must_use]
     pub fn next(self, content: &[u8]) -> Self {
         let mut hash = blake3::Hasher::new();
@@ -45,7 +45,7 @@ impl Chain {
         Self(*hash.finalize().as_bytes())
     }
 
-    /// The hash of a file, to name it by.
+    /// Returns the hash that identifies a file.
     #[must_use]
     pub fn of(hash: &blake3::Hasher) -> Self {
         Self(*hash.finalize().as_bytes())
@@ -84,37 +84,37 @@ impl From<Chain> for String {
     }
 }
 
-/// How it ended.
+/// The outcome of an audited action.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AuditOutcome {
-    /// It was done.
+    /// The action succeeded.
     Done,
-    /// It was refused, with a short code: `DENIED`, `UNAUTHORIZED`.
+    /// The action was refused, with a short code: `DENIED`, `UNAUTHORIZED`.
     Refused(String),
 }
 
-/// What was done to what, and how it ended.
+/// An audited action, its target and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEvent {
-    /// What was done.
+    /// The operation.
     pub operation: Operation,
-    /// To what kind of thing.
+    /// The type of the resource.
     pub kind: AuditResource,
-    /// To which.
+    /// The name of the resource.
     pub resource: String,
     /// The project it belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<ProjectName>,
-    /// The scope of that project: by it, and not by the name, it is known whose it is. Entries of earlier builds have none.
+    /// The project's scope. It, not the name, determines the owner of the entry. Entries of earlier builds have none.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "scope_as_text")]
     pub scope: Option<ScopeId>,
-    /// How it ended.
+    /// The outcome.
     pub outcome: AuditOutcome,
-    /// What it was.
+    /// The value before the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<Value>,
-    /// What it is since.
+    /// The value after the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Value>,
 }
@@ -131,14 +131,14 @@ mod scope_as_text {
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<ScopeId>, D::Error> {
-        // Hashes are written alike, whatever they name.
+        // Record ids and scope ids share one text format.
         let read = |text: String| text.parse().map(|RecordId(hash)| ScopeId(hash)).map_err(serde::de::Error::custom);
         Option::<String>::deserialize(deserializer)?.map(read).transpose()
     }
 }
 
 impl AuditEvent {
-    /// Something done, without values.
+    /// Creates a successful event without `before` and `after`.
     #[must_use]
     pub fn done(operation: Operation, kind: AuditResource, resource: impl Into<String>) -> Self {
         let resource = short(resource.into());
@@ -154,19 +154,19 @@ impl AuditEvent {
         }
     }
 
-    /// The same, in a project.
+    /// Sets the project.
     #[must_use]
     pub fn within(self, project: ProjectName, scope: Option<ScopeId>) -> Self {
         Self { project: Some(project), scope, ..self }
     }
 
-    /// The same, refused with a short code.
+    /// Marks the event as refused, with a short code.
     #[must_use]
     pub fn refused(self, code: &str) -> Self {
         Self { outcome: AuditOutcome::Refused(short(code.to_owned())), ..self }
     }
 
-    /// What an event of the store tells.
+    /// Converts a store event.
     #[must_use]
     pub fn of(what: &EventDetail) -> Self {
         let here = |project: &str, told: Self| Self { project: project.parse().ok(), ..told };
@@ -244,12 +244,12 @@ impl AuditEvent {
     }
 }
 
-/// What is to become an entry.
+/// An entry that is not yet written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditDraft {
-    /// Who, when, how known, from where, under which request.
+    /// The actor, time, credential, address and request id.
     pub act: Act,
-    /// What.
+    /// The audited event.
     pub told: AuditEvent,
 }
 
@@ -258,59 +258,59 @@ pub struct AuditDraft {
 pub struct AuditEntry {
     /// Position: 1 or more, grows by one with each entry, never reused.
     pub seq: u64,
-    /// In the first entry of a file: what came before it.
+    /// The link to the previous file. Set in the first entry of a file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follows: Option<Follows>,
-    /// The position of the store's event it tells of; none for what was no transaction.
+    /// The position of the store event that it records. `None` for an action without a transaction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event: Option<u64>,
-    /// Who, when, how known, from where, under which request.
+    /// The actor, time, credential, address and request id.
     pub act: Act,
-    /// What.
+    /// The audited event.
     pub told: AuditEvent,
-    /// The value that stands for this line and all before it.
+    /// The hash that covers this line and all before it.
     #[serde(default, skip_serializing)]
     pub chain: Chain,
 }
 
-/// What the first entry of a file names.
+/// The link from a file's first entry to the previous file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Follows {
-    /// The chain value of the last line of the file before.
+    /// The chain value of the previous file's last line.
     pub chain: Chain,
-    /// The last event of the store that is in the log before it.
+    /// The last store event logged before this point.
     pub event: u64,
 }
 
-/// What stands where a purge removed entries.
+/// A marker that replaces purged entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stone {
-    /// The first one removed.
+    /// The position of the first purged entry.
     pub purged: u64,
-    /// The last one.
+    /// The position of the last purged entry.
     pub to: u64,
-    /// What the first one followed.
+    /// The link to the line before the first purged entry.
     pub follows: Follows,
-    /// The last event of the store up to here.
+    /// The last store event up to this point.
     pub event: u64,
-    /// The chain value of the last one removed.
+    /// The chain value of the last purged entry.
     #[serde(default, skip_serializing)]
     pub chain: Chain,
 }
 
-/// A line as it was read.
+/// A parsed line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Line {
     /// An entry.
     Entry(Box<AuditEntry>),
-    /// A place where entries were.
+    /// A purge marker.
     Stone(Stone),
 }
 
-/// A line's content and chain value, or why it is none. The end of the line belongs to it.
+/// Splits a line, including its newline, into content and chain value.
 ///
 /// # Errors
-/// What is wrong.
+/// A description of the defect.
 pub fn split(line: &[u8]) -> Result<(&[u8], Chain), &'static str> {
     let at = line.len().checked_sub(ENDING).ok_or("the line is too short")?;
     let (content, ending) = line.split_at(at);
@@ -319,10 +319,10 @@ pub fn split(line: &[u8]) -> Result<(&[u8], Chain), &'static str> {
     Ok((content, chain.ok_or("the line does not end in a chain value")?))
 }
 
-/// Reads a line.
+/// Parses a line.
 ///
 /// # Errors
-/// What is wrong.
+/// A description of the defect.
 pub fn read(line: &[u8]) -> Result<Line, &'static str> {
     if line.starts_with(b"{\"purged\":") {
         return serde_json::from_slice(line).map(Line::Stone).map_err(|_| "the line is not a valid purge marker");
@@ -330,7 +330,7 @@ pub fn read(line: &[u8]) -> Result<Line, &'static str> {
     serde_json::from_slice(line).map(|entry| Line::Entry(Box::new(entry))).map_err(|_| "the line is not a valid entry")
 }
 
-/// Ends a line: `content` as JSON without its last brace, then the chain value.
+/// Appends the chain value to `content`, which is JSON without its closing brace.
 fn end(mut content: Vec<u8>, chain: Chain) -> Vec<u8> {
     content.extend_from_slice(CHAIN);
     content.extend_from_slice(chain.to_string().as_bytes());
@@ -339,23 +339,20 @@ fn end(mut content: Vec<u8>, chain: Chain) -> Vec<u8> {
 }
 
 impl AuditEntry {
-    /// The entry of a draft, without its chain value.
+    /// Creates an entry from a draft, without its chain value.
     #[must_use]
     pub fn new(seq: u64, event: Option<u64>, draft: AuditDraft) -> Self {
         Self { seq, follows: None, event, act: draft.act, told: draft.told, chain: Chain::default() }
     }
 
-    /// The entry of an event of the store.
+    /// Creates the entry for a store event.
     #[must_use]
     pub fn of(seq: u64, event: &Event) -> Self {
         let told = AuditEvent { scope: event.scope, ..AuditEvent::of(&event.what) };
         Self::new(seq, Some(event.seq), AuditDraft { act: event.act.clone(), told })
     }
 
-    /// Writes the line and sets the chain value, which follows `before`.
-    ///
-    /// # Errors
-    /// What can't be written as JSON.
+    /// Serializes the line and sets its chain value, which follows `before`.
     pub fn seal(&mut self, before: Chain) -> Result<Vec<u8>, serde_json::Error> {
         let mut content = serde_json::to_vec(self)?;
         content.pop();
@@ -365,10 +362,7 @@ impl AuditEntry {
 }
 
 impl Stone {
-    /// Its line.
-    ///
-    /// # Errors
-    /// What can't be written as JSON.
+    /// Serializes the marker as a line.
     pub fn line(&self) -> Result<Vec<u8>, serde_json::Error> {
         let mut content = serde_json::to_vec(self)?;
         content.pop();
@@ -383,13 +377,14 @@ fn short(text: String) -> String {
     }
 }
 
-/// A value that is small enough; of a larger one, how large it was.
+/// Replaces an oversized value by its size.
 fn bounded(value: Value) -> Option<Value> {
     let length = value.to_string().len();
     Some(if length <= VALUE { value } else { serde_json::json!({ "left_out_bytes": length }) })
 }
 
-/// A value as the log may show it. What is no JSON can't be looked into: of kinds that have secrets it is left out.
+/// Masks secrets in a value for the log. Text that is not JSON can't be masked, so it is omitted for kinds that have
+/// secrets.
 fn shown(kind: AuditResource, text: &str) -> Option<Value> {
     let Ok(mut value) = serde_json::from_str(text) else {
         return if kind.has_secrets() { None } else { bounded(Value::String(text.to_owned())) };
@@ -398,7 +393,7 @@ fn shown(kind: AuditResource, text: &str) -> Option<Value> {
     bounded(value)
 }
 
-/// Hides what is called like a secret. Numbers and truth values are none: `token_expiration`.
+/// Masks fields whose names suggest a secret. Numbers and booleans are kept, such as `token_expiration`.
 fn mask(value: &mut Value) {
     match value {
         Value::Object(members) => {

@@ -1,4 +1,4 @@
-//! Handing out the log as it is on the disk: line by line, so that who keeps them can follow the chain. Changes nothing.
+//! Read-only export of the log. Lines are passed on exactly as stored, so the recipient can verify the chain.
 
 use std::path::Path;
 
@@ -10,11 +10,11 @@ use super::entry::{Line, read};
 use super::lines::{Lines, Next};
 use super::log::{Segment, segments};
 
-/// Calls `with` each whole line of the log in `dir`, in order; with a time, only entries of no earlier and no later
-/// moment, and no marks of purges. Returns how many that were. A node may be writing meanwhile.
+/// Calls `with` on each complete line of the log in `dir`, in order, and returns their number. With a time bound,
+/// passes only entries within the inclusive range, and no purge markers. A node may be writing concurrently.
 ///
 /// # Errors
-/// What the disk says, and what `with` says.
+/// I/O errors, and errors from `with`.
 pub fn export<E: From<AuditError>>(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -24,7 +24,7 @@ pub fn export<E: From<AuditError>>(
     let mut lines = 0;
     for segment in segments(fs, dir).map_err(AuditError::from)? {
         let file = match fs.open(&dir.join(Segment::name(segment.first)), Access::Read) {
-            // A purge took it.
+            // A purge removed the file.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
             outcome => outcome.map_err(AuditError::from)?,
         };

@@ -1,6 +1,6 @@
-//! The audit log as the floors above use it: one handle for writing, finding, verifying and purging.
+//! The audit log's handle for higher layers: write, query, verify and purge.
 //!
-//! Owns the log and its index. Locks are taken in the order turn, log, index.
+//! Owns the log and its index. Lock order: `turn`, `log`, `index`.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,34 +22,34 @@ use crate::Store;
 use crate::meta::{Act, MetaStore};
 use ground::workers::TaskScope;
 
-/// How long a reader waits for the log before it reads without the latest entries.
+/// The time a reader waits for a flush before it reads without the latest entries.
 const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
 
-/// What the handle is made of.
+/// The dependencies of the handle.
 #[derive(Debug)]
 pub struct AuditParts {
     /// The log.
     pub log: AuditLog,
-    /// The disk it is on.
+    /// The file system that holds the log.
     pub fs: Arc<dyn FileSystem>,
     /// Its directory.
     pub dir: PathBuf,
     /// Whether the index is synced.
     pub sync: bool,
-    /// Where events come from and settings are kept.
+    /// The source of events and the storage for settings.
     pub store: Arc<Store>,
-    /// Time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Where work that waits for the disk runs.
+    /// The scope for blocking disk work.
     pub scope: TaskScope,
 }
 
-/// The audit log. One a node.
+/// The audit log. Each node has one.
 #[derive(Debug)]
 pub struct Audit {
     log: tokio::sync::Mutex<AuditLog>,
     index: tokio::sync::Mutex<AuditIndex>,
-    /// Purges and walks through the log, one at a time.
+    /// Serializes purges and verifications.
     turn: tokio::sync::Mutex<()>,
     /// Whether the last attempt to write failed.
     failing: AtomicBool,
@@ -64,7 +64,7 @@ pub struct Audit {
 }
 
 impl Audit {
-    /// The handle.
+    /// Creates the handle.
     #[must_use]
     pub fn new(parts: AuditParts) -> Arc<Self> {
         let AuditParts { log, fs, dir, sync, store, clock, scope } = parts;
@@ -90,7 +90,7 @@ impl Audit {
         self.store.meta()
     }
 
-    /// Where entries come in that are no events of the store. Cheap to clone, never waits.
+    /// The sink for entries that are not store events. Cheap to clone, never blocks.
     #[must_use]
     pub const fn sink(&self) -> &AuditSink {
         &self.sink
@@ -102,12 +102,12 @@ impl Audit {
         is_empty && self.meta().outbox(1).await.is_ok_and(|waiting| waiting.is_empty())
     }
 
-    /// Has what is still counted told now: nothing follows.
+    /// Flushes the pending counts of repeated entries. No more entries may follow.
     pub fn end_counting(&self) {
         self.sink.tell_repeated(Timestamp(u64::MAX));
     }
 
-    /// Writes what waits, and has the index follow. Waits for the disk: run it where that is allowed.
+    /// Writes pending entries and updates the index. Blocks on disk I/O, so call it only where blocking is allowed.
     pub async fn drain(&self) -> Result<u64, AuditError> {
         self.sink.tell_repeated(self.clock.now());
         let mut log = self.log.lock().await;
@@ -119,8 +119,8 @@ impl Audit {
         Ok(moved)
     }
 
-    /// Writes the waiting entries for a reader that must see them, and returns their number. A purge or a failing disk
-    /// does not hold the reader up: it then sees what is written.
+    /// Writes pending entries for a reader that must see them, and returns their number. A purge or a failing disk does
+    /// not block the reader: it then sees only the entries already written.
     pub async fn flush(self: &Arc<Self>) -> u64 {
         // A drain that is under way has emptied the queues before its entries are in the index.
         tokio::select! {
@@ -136,16 +136,16 @@ impl Audit {
         drained.ok().and_then(Result::ok).unwrap_or(0)
     }
 
-    /// Whether the last attempt to write what waits failed.
+    /// Whether the last attempt to write pending entries failed.
     #[must_use]
     pub fn is_failing(&self) -> bool {
         self.failing.load(Ordering::Relaxed)
     }
 
-    /// A page of entries.
+    /// Returns a page of entries.
     ///
     /// # Errors
-    /// [`AuditError`]; also while the index is made.
+    /// [`AuditError`], also while the index is being built.
     pub async fn page(
         &self,
         filter: AuditFilter,
@@ -184,10 +184,7 @@ impl Audit {
         self.last.load(Ordering::Acquire)
     }
 
-    /// Walks the whole log.
-    ///
-    /// # Errors
-    /// [`AuditError`]; a broken chain is a finding.
+    /// Verifies the whole log. A broken chain is reported in the result, not as an error.
     pub async fn verify(&self) -> Result<AuditChainReport, AuditError> {
         let _turn = self.turn.lock().await;
         let (anchor, files) = {
@@ -199,7 +196,7 @@ impl Audit {
         self.scope.run_blocking("audit verify", move || verify(&*fs, &dir, &files, anchor)).await?
     }
 
-    /// Removes old entries in the name of `act`. `stop` is asked until the first entry is removed.
+    /// Removes old entries on behalf of `act`. `stop` is polled until the first entry is removed.
     pub async fn purge(
         self: &Arc<Self>,
         rules: PurgeRules,
@@ -226,7 +223,7 @@ impl Audit {
         Ok(report)
     }
 
-    /// While this is held, purges wait.
+    /// Blocks purges while the guard is held.
     #[cfg(any(test, feature = "testing"))]
     pub async fn hold_purges(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.turn.lock().await
@@ -239,7 +236,7 @@ impl Audit {
     }
 }
 
-/// What the metadata knows of the end of the log.
+/// Reads the log's head as anchored in the metadata.
 ///
 /// # Errors
 /// [`AuditError::Meta`].

@@ -1,34 +1,34 @@
-//! Reading a file of the log line by line, in bounded memory. Owns what it has read ahead.
+//! A buffered line reader for log files, with bounded memory.
 
 use std::io;
 use std::sync::Arc;
 
 use protocol::seam::File;
 
-/// Bytes read in one go.
+/// Bytes per read.
 const CHUNK: usize = 256 * 1024;
 
-/// Longest line; what is longer is no line of ours.
+/// Maximum line length. The log never writes a longer line.
 pub(super) const LONGEST: usize = 1 << 20;
 
 /// The lines of a file, from an offset up to a length.
 #[derive(Debug)]
 pub(super) struct Lines {
     file: Arc<dyn File>,
-    /// Where the next line begins.
+    /// The offset of the next line.
     at: u64,
     end: u64,
     buffer: Vec<u8>,
-    /// How much of the buffer was given out.
+    /// Bytes of the buffer already returned.
     taken: usize,
 }
 
-/// What comes next in a file.
+/// The next item in a file.
 #[derive(Debug)]
 pub(super) enum Next {
-    /// A whole line, with its end.
+    /// A complete line, including its newline.
     Line(Vec<u8>),
-    /// Bytes without an end of line, or too many.
+    /// An unterminated or overlong line.
     Torn,
     /// The end.
     End,
@@ -39,7 +39,7 @@ impl Lines {
         Self { file, at: from, end, buffer: Vec::new(), taken: 0 }
     }
 
-    /// Where the next line begins.
+    /// The offset of the next line.
     pub(super) const fn at(&self) -> u64 {
         self.at
     }

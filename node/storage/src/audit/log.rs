@@ -1,11 +1,13 @@
-//! Appending to the log, and what a crash left of it.
+//! Appends to the audit log and recovers it after a crash.
 //!
-//! An append is one write and one sync; then the head (position and chain value) is anchored in the metadata, where who
-//! can only change files can't follow; then the outbox forgets. A crash in between writes events again: the log knows the
-//! last event it holds and leaves those out. At open the last file is walked: what does not follow is a batch that was
-//! never synced, and is cut. If there are whole lines in it, they are kept beside, `<first position>.torn-<offset>`, for
-//! what was cut might be no crash but someone's doing: the anchor tells. When the log ends before its anchor, that is said
-//! in the log itself by an entry `break_audit`, which [`super::verify()`] reports from then on.
+//! An append is one write and one sync. Then the head (position and chain value) is anchored in the metadata, out of
+//! reach of an attacker who can only change the log files, and the outbox drops the events. After a crash in between,
+//! the outbox delivers them again, and the log skips those up to the last event it holds.
+//!
+//! On open, the last file is scanned. A tail that breaks the chain is a batch that was never synced, and is truncated.
+//! If it has complete lines, they are saved as `<first position>.torn-<offset>`, because the cause may be tampering and
+//! not a crash; the anchor shows which. If the log ends before its anchor, a `break_audit` entry is appended, which
+//! [`super::verify()`] reports from then on.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -28,10 +30,10 @@ use crate::meta::{Act, MetaStore, Operation};
 /// The setting the head is anchored in.
 pub const HEAD: &str = "audit.head";
 
-/// A new file is begun after so many bytes.
+/// The file size in bytes after which a new file starts.
 const SEGMENT: u64 = 64 << 20;
 
-/// Events, and entries of the sink, moved in one go.
+/// Store events, and sink entries, moved per batch.
 const BATCH: usize = 512;
 
 /// The end of a log.
@@ -60,10 +62,7 @@ impl Segment {
     }
 }
 
-/// The files of the log in `dir`, in order; none when there is no directory.
-///
-/// # Errors
-/// What the disk says.
+/// Lists the log files in `dir`, in order. Returns an empty list if the directory is missing.
 pub fn segments(fs: &dyn FileSystem, dir: &Path) -> io::Result<Vec<Segment>> {
     let listed = match fs.list(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -80,7 +79,7 @@ pub fn segments(fs: &dyn FileSystem, dir: &Path) -> io::Result<Vec<Segment>> {
     Ok(segments)
 }
 
-/// The files entries end up in. One owner, one writer.
+/// The log's files, with a single owner and writer.
 #[derive(Debug)]
 pub struct AuditLog {
     pub(super) fs: Arc<dyn FileSystem>,
@@ -93,7 +92,7 @@ pub struct AuditLog {
     last: u64,
     /// The time of the last entry.
     latest: Timestamp,
-    /// What the metadata knows of the head; `None` until that was asked.
+    /// The head as anchored in the metadata. `None` until it is first read.
     anchored: Option<Head>,
 }
 
@@ -104,10 +103,7 @@ struct Open {
 }
 
 impl AuditLog {
-    /// Opens the log in `dir`, made if absent, and finds its end.
-    ///
-    /// # Errors
-    /// What the disk says.
+    /// Opens the log in `dir`, creating it if absent, and finds its end.
     pub fn open(fs: Arc<dyn FileSystem>, dir: PathBuf, health: Health) -> Result<Self, AuditError> {
         fs.create_dir_all(&dir)?;
         if let Some(parent) = dir.parent() {
@@ -147,16 +143,16 @@ impl AuditLog {
         self.head
     }
 
-    /// Where entries come in that are no events of the store.
+    /// The sink for entries that are not store events.
     #[must_use]
     pub const fn sink(&self) -> &AuditSink {
         &self.sink
     }
 
-    /// Moves what waits in the outbox and in the sink into the log; returns how many entries that made.
+    /// Moves pending items from the outbox and the sink into the log, and returns the number of entries written.
     ///
     /// # Errors
-    /// [`AuditError`]; what could not be written waits on.
+    /// [`AuditError`]; unwritten items stay queued.
     pub async fn drain(&mut self, meta: &dyn MetaStore) -> Result<u64, AuditError> {
         self.settle(meta).await?;
         let mut moved = 0;
@@ -182,7 +178,8 @@ impl AuditLog {
                     return Err(error);
                 }
             }
-            // One may be durable without the other: an anchor is a lower bound, and events that come again are known.
+            // Either write may be durable without the other: an anchor is a lower bound, and redelivered events are
+            // skipped.
             let forgotten = async {
                 match newest {
                     Some(newest) => Ok(meta.acknowledge(newest).await?),
@@ -190,7 +187,7 @@ impl AuditLog {
                 }
             };
             if newest.is_some_and(|newest| newest > self.last) {
-                // Switched off, all of them: they are not in the log, and are not to come again.
+                // The remaining events are of disabled types. They are not logged and must not be redelivered.
                 self.last = newest.unwrap_or(self.last);
             }
             let head = self.head;
@@ -200,7 +197,7 @@ impl AuditLog {
         }
     }
 
-    /// Asks the metadata, once, where the log ended last. If it ends earlier now, or otherwise, that is said in it.
+    /// Compares the log's head with the anchor, once. Logs a break if the log ends earlier or with another chain value.
     async fn settle(&mut self, meta: &dyn MetaStore) -> Result<(), AuditError> {
         if self.anchored.is_some() {
             return Ok(());
@@ -216,7 +213,7 @@ impl AuditLog {
                 ..AuditEvent::done(Operation::Break, AuditResource::Audit, "audit")
             };
             self.head.seq = known.seq;
-            // Not in the file that ends elsewhere: the gap between the two shows, too.
+            // Start a new file, so that the gap between the two files also shows the break.
             self.open = None;
             self.append(vec![AuditEntry::new(
                 0,
@@ -228,7 +225,7 @@ impl AuditLog {
         self.anchor(meta).await
     }
 
-    /// Has the metadata know the head.
+    /// Stores the head in the metadata.
     pub(super) async fn anchor(&mut self, meta: &dyn MetaStore) -> Result<(), AuditError> {
         if self.anchored != Some(self.head) {
             put_head(meta, self.head).await?;
@@ -266,8 +263,9 @@ impl AuditLog {
             _ => create(&*self.fs, &self.dir, self.head.seq + 1)?,
         };
         if let Err(error) = open.file.write_all_at(&lines, open.len) {
-            // Half a line may be there: cut it off, and go on in the same file once there is room. If that fails too,
-            // the next write goes over it. A file that holds nothing is begun again, for its first line is special.
+            // A partial line may have been written. Truncate it, and continue in the same file once there is space. If
+            // that fails too, the next write overwrites it. An empty file is started again, because its first line is
+            // special.
             let _ = open.file.set_len(open.len);
             self.open = (open.len > 0).then_some(open);
             return Err(error.into());
@@ -281,14 +279,15 @@ impl AuditLog {
         Ok(new)
     }
 
-    /// Walks the newest file, cuts what does not follow, and goes on at its end. `false`: it holds no line.
+    /// Scans the newest file, truncates a tail that breaks the chain, and resumes at its end. Returns `false` if it has
+    /// no valid line.
     fn recover(&mut self, segment: &Segment) -> Result<bool, AuditError> {
         let path = self.dir.join(Segment::name(segment.first));
         let file = self.fs.open(&path, Access::Write)?;
         let walked = walk(&file)?;
         let len = file.len()?;
         let Some((head, last)) = walked.head else {
-            // It would stand in the way of the file before, which goes on.
+            // Move the file out of the way, because the log continues in the previous one.
             if walked.keep {
                 let aside = free_name(&*self.fs, &self.dir, segment.first, 0)?;
                 tracing::warn!(file = %aside, "an audit log file has no valid entries and was set aside");
@@ -311,7 +310,7 @@ impl AuditLog {
     }
 }
 
-/// Who the node's own entries name.
+/// Returns the actor of the node's own entries.
 pub(super) fn of_the_node(at: Timestamp) -> Act {
     Act { actor: "portolan".into(), at, request: "audit".into(), via: Default::default() }
 }
@@ -320,16 +319,15 @@ async fn put_head(meta: &dyn MetaStore, head: Head) -> Result<(), AuditError> {
     Ok(meta.put_setting(HEAD, serde_json::to_vec(&head)?).await?)
 }
 
-/// What a walk through a file found.
+/// The result of scanning a file.
 struct Walked {
-    /// Where what follows from the first line ends.
+    /// The offset at which the valid chain ends.
     end: u64,
     /// The last line's position and chain value, and the last event of the store.
     head: Option<(Head, u64)>,
     /// The last entry's time.
     latest: Timestamp,
-    /// Whether what does not follow is more than the rest of one line that was being written: whole lines, whoever
-    /// wrote them.
+    /// Whether the invalid tail is more than one partly written line: complete lines, from any writer.
     keep: bool,
 }
 
@@ -349,7 +347,7 @@ fn walk(file: &Arc<dyn File>) -> io::Result<Walked> {
                     return Ok(walked);
                 }
             },
-            // No line is so long: so much without an end is not ours.
+            // The log never writes a line this long, so this data is foreign.
             Next::Torn => {
                 walked.keep = file.len()?.saturating_sub(walked.end) > LONGEST as u64;
                 return Ok(walked);
@@ -359,7 +357,7 @@ fn walk(file: &Arc<dyn File>) -> io::Result<Walked> {
     }
 }
 
-/// Where the log stands after a line, when it follows.
+/// Returns the log's state after a line, or `None` if the line breaks the chain.
 fn follow(before: Option<(Head, u64)>, line: &[u8]) -> Option<(Head, u64, Timestamp)> {
     let (content, chain) = split(line).ok()?;
     match (before, read(line).ok()?) {
@@ -372,12 +370,12 @@ fn follow(before: Option<(Head, u64)>, line: &[u8]) -> Option<(Head, u64, Timest
             let right = entry.seq == head.seq + 1 && head.chain.next(content) == chain;
             right.then_some((Head { seq: entry.seq, chain }, entry.event.unwrap_or(last), entry.act.at))
         }
-        // What a purge left; whether it may is for verify to say.
+        // A purge marker. Verification decides whether it is legitimate.
         (_, Line::Stone(stone)) => Some((Head { seq: stone.to, chain }, stone.event, Timestamp(0))),
     }
 }
 
-/// A name for what is put aside that nothing has yet: an earlier crash may have left something of the same place.
+/// Returns an unused name for a saved tail. An earlier crash may have left one for the same offset.
 fn free_name(fs: &dyn FileSystem, dir: &Path, first: u64, at: u64) -> io::Result<String> {
     let taken: BTreeSet<String> = fs.list(dir)?.into_iter().map(|found| found.name).collect();
     let bare = format!("{first:020}.torn-{at}");
@@ -410,7 +408,7 @@ fn keep_beside(
     Ok(())
 }
 
-/// Files a purge had written and not put in place yet: it is done again when it is due again.
+/// Removes the temporary files of an unfinished purge. The purge runs again when it is next due.
 fn drop_leftovers(fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
     for found in fs.list(dir)?.iter().filter(|found| found.name.ends_with(".part")) {
         fs.remove_file(&dir.join(&found.name))?;

@@ -1,5 +1,4 @@
-//! How long questions to the index of a large log take. Ignored: it takes a minute, and says nothing on a
-//! machine that is busy.
+//! Query latency of the index on a large log. Ignored: it takes a minute and is meaningless on a busy machine.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,9 +19,9 @@ use ground::world::{NoSync, RealClock, RealDisk};
 const ENTRIES: u64 = 1_000_000;
 const PROJECTS: u64 = 200;
 const USERS: u64 = 500;
-/// What 99 of 100 questions may take.
+/// The limit for the 99th percentile.
 const MOST: Duration = Duration::from_millis(50);
-/// Asked of each kind.
+/// Queries of each kind.
 const ASKED: u64 = 400;
 
 fn scope_of(project: &str) -> ScopeId {
@@ -66,7 +65,7 @@ fn questions_to_a_million_entries() {
     let mut index = AuditIndex::new(fs, dir.path("audit"), false);
     index.catch_up(log.head().seq).unwrap();
     println!("index made in {:?}", clock.monotonic() - begun);
-    // All are asked before any fails the test: one look at the figures shows them all.
+    // Run all queries before failing, so that one run shows all timings.
     let slow = std::cell::RefCell::new(Vec::new());
     let ask = |what: &str, filter: &dyn Fn(u64) -> AuditFilter, offset: &dyn Fn(u64) -> u64| {
         let mut took: Vec<Duration> = Vec::new();

@@ -5,17 +5,17 @@
 //! and come through [`AuditSink`], which never blocks and counts the entries that it drops. [`AuditLog::drain`] moves
 //! both into append-only files, `audit/<first position>.jsonl`, one JSON object per line.
 //!
-//! - [`entry`]: what a line says, and how its chain value follows from the line before;
-//! - [`log`]: appending, and what a crash left;
-//! - [`verify()`]: walks everything and names the first place where it was changed;
-//! - [`purge`]: removing old entries so that the rest still proves itself;
-//! - [`sink`]: the queue of what is no transaction, and which types are switched off;
+//! - [`entry`]: the line format and the hash chain;
+//! - [`log`]: appending and crash recovery;
+//! - [`verify()`]: checks the whole log and reports the first change;
+//! - [`purge`]: removes old entries and keeps the rest verifiable;
+//! - [`sink`]: the queue for entries without a transaction, and the disabled types;
 //! - `pulls`: summaries of pulls;
-//! - [`index`]: finding entries; can be made again from the files at any time;
-//! - [`parameters`]: how a purge is requested;
-//! - [`handle`]: all of it, for the floors above.
+//! - [`index`]: queries; can be rebuilt from the files at any time;
+//! - [`parameters`]: the parameters of a purge;
+//! - [`handle`]: the facade for higher layers.
 //!
-//! State: this room owns the directory `audit/` and the settings whose names begin with `audit.`.
+//! State: this module owns the directory `audit/` and the settings whose names begin with `audit.`.
 
 mod bound;
 pub mod entry;
@@ -51,31 +51,31 @@ pub use sink::AuditSink;
 pub use verify::{AuditChainReport, verify};
 pub use words::{AuditResource, EventType};
 
-/// Why the audit log could not be written or read.
+/// An error in writing or reading the audit log.
 #[derive(Debug, thiserror::Error)]
 pub enum AuditError {
-    /// The disk.
+    /// An I/O error.
     #[error("the audit log can't be written: {0}")]
     Io(#[from] io::Error),
-    /// The outbox, or a setting.
+    /// Access to the outbox or a setting failed.
     #[error(transparent)]
     Meta(#[from] MetaError),
     /// An entry that can't be written as JSON.
     #[error("an entry can't be written as JSON: {0}")]
     Json(#[from] serde_json::Error),
-    /// The store takes no writes.
+    /// The store is read-only.
     #[error("the store is read-only: {0}")]
     ReadOnly(String),
-    /// The index. It can be made again from the files.
+    /// The index failed. It can be rebuilt from the files.
     #[error("the index of the audit log failed: {0}")]
     Index(String),
-    /// Files that are not as they should be, where that can't be passed over.
+    /// The log files are damaged in a way that can't be skipped.
     #[error("the audit log is damaged: {0}. See `portolan audit verify`")]
     Damaged(String),
-    /// A purge that was asked to stop.
+    /// The purge was cancelled.
     #[error("the purge was stopped before it removed anything")]
     Stopped,
-    /// The task that did it ended without an answer.
+    /// The task ended without a result.
     #[error(transparent)]
     Lost(#[from] ground::workers::LostTask),
 }

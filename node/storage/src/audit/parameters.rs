@@ -13,25 +13,25 @@ use crate::meta::Operation;
 /// Longest retention in hours, as Harbor's.
 pub const LONGEST_RETENTION: u32 = 240_000;
 
-/// How a purge is asked for, in Harbor's words.
+/// A purge request, with Harbor's field names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PurgeParameters {
     /// Hours an entry is kept.
     pub audit_retention_hour: u32,
-    /// Types, with commas between them; `other` stands for those Harbor does not name.
+    /// Comma-separated event types. `other` means those that Harbor does not name.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub include_event_types: String,
-    /// Operations, with commas between them: every type of these.
+    /// Comma-separated operations. Each selects all its event types.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub include_operations: String,
-    /// Only count.
+    /// Counts entries without removing them.
     #[serde(default)]
     pub dry_run: bool,
 }
 
 impl PurgeParameters {
-    /// The types that a word of `include_event_types` stands for: a type, all of an operation, `push` or `other`.
+    /// Expands a word of `include_event_types`: a type, an operation, `push` or `other`.
     #[must_use]
     pub fn types_named(word: &str) -> Vec<EventType> {
         match word.to_ascii_lowercase().as_str() {
@@ -41,10 +41,10 @@ impl PurgeParameters {
         }
     }
 
-    /// Refuses parameters that would purge nothing, or something else than was meant.
+    /// Rejects parameters that would purge nothing, or something unintended.
     ///
     /// # Errors
-    /// What is wrong, starting with the name of the field.
+    /// A message that starts with the name of the field.
     pub fn check(&self) -> Result<(), String> {
         if self.audit_retention_hour > LONGEST_RETENTION {
             return Err(format!("audit_retention_hour is at most {LONGEST_RETENTION}"));
@@ -70,7 +70,7 @@ impl PurgeParameters {
         })
     }
 
-    /// What they mean at a moment. Words nobody knows mean nothing, and with no type nothing goes.
+    /// Returns the rules that apply at `now`. Unknown words are ignored, and without a type nothing is purged.
     #[must_use]
     pub fn rules(&self, now: Timestamp) -> PurgeRules {
         let words = |text: &str| -> Vec<String> {

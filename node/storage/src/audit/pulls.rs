@@ -16,15 +16,15 @@ use super::entry::{AuditDraft, AuditEvent};
 use super::words::AuditResource;
 use crate::meta::{Act, ActorOrigin, Credential, Operation, VIA_MARK};
 
-/// How long pulls are counted before their summaries are written.
+/// The period for which pulls are counted before their summaries are written.
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// What the pulls of one summary have in common.
+/// The key by which pulls are grouped into one summary.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PullKind {
     /// The name of the account.
     pub actor: Arc<str>,
-    /// What the client showed.
+    /// The credential that the client presented.
     pub credential: Credential,
     /// The client's address.
     pub address: Option<IpAddr>,
@@ -32,11 +32,11 @@ pub struct PullKind {
     pub repository: RepositoryName,
     /// The scope of its project.
     pub scope: Option<ScopeId>,
-    /// The tag that was asked for; `None` for a pull by digest.
+    /// The requested tag; `None` for a pull by digest.
     pub tag: Option<Tag>,
     /// The manifest.
     pub digest: Digest,
-    /// What a gate objects to, without refusing.
+    /// A gate's objection that did not block the pull.
     pub objection: Option<Box<str>>,
 }
 
@@ -53,7 +53,7 @@ impl PullKind {
             || json!({ "digest": digest }),
             |objection| json!({ "digest": digest, "objection": objection }),
         ));
-        // No name may pass for the mark of a forwarded change.
+        // A name must not imitate the marker of a forwarded change.
         let actor = actor.replace(VIA_MARK, " via ").into();
         AuditDraft {
             act: Act { actor, at, request, via: ActorOrigin { credential, address, forwarded_by: None } },
@@ -68,7 +68,7 @@ struct Unwritten {
     count: u64,
     first: Timestamp,
     last: Timestamp,
-    /// That of the last pull.
+    /// The request id of the last pull.
     request: Arc<str>,
 }
 
@@ -96,9 +96,9 @@ impl Unwritten {
 /// The pulls of the running minute, and of the minute before until they are written.
 #[derive(Debug, Default)]
 pub(super) struct PullSummaries {
-    /// The most kinds that a minute tells apart.
+    /// Maximum distinct kinds per minute.
     most: usize,
-    /// Whether a full table ends its minute early. Strangers could fill the log that way.
+    /// Whether a full table ends its minute early. Anonymous clients could flood the log that way.
     ends_when_full: bool,
     begun: Timestamp,
     running: HashMap<PullKind, Unwritten>,
@@ -119,7 +119,7 @@ impl PullSummaries {
         Self { most: 256, ..Self::default() }
     }
 
-    /// Counts a pull. Gives its entry back if it is the first of its kind and the queue `has_room` for it.
+    /// Counts a pull. Returns its entry if it is the first of its kind and the queue `has_room` for it.
     pub(super) fn count(
         &mut self,
         kind: PullKind,

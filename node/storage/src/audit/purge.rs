@@ -1,14 +1,15 @@
-//! Removing old entries so that what is left still proves itself. Owns no state.
+//! Removes old entries and keeps the remaining log verifiable.
 //!
-//! A purge goes in this order, and a crash anywhere leaves a log that verifies:
-//! 1. of each file in which entries go, but not all, a copy is written beside it, `<first position>.part`, in which a mark
-//!    stands for them: which positions, and the chain value of the last, so that the line after it follows as before;
-//! 2. an entry `purge_audit` says who purged by which rules, and for each file either the hash of the copy or, when all of
-//!    it goes, the positions and the chain values before and after. It begins a new file and is synced and anchored;
-//! 3. the copies take the places of the files, the others are removed.
+//! A purge has three steps, and a crash at any point leaves a log that verifies:
+//! 1. Each partly purged file is copied to `<first position>.part`. In the copy, a marker replaces the purged entries
+//!    with their positions and last chain value, so the next line still chains.
+//! 2. A `purge_audit` entry records the actor and the rules, and for each file either the hash of the copy or, if the
+//!    whole file is purged, its positions and the chain values before and after it. The entry starts a new file, and is
+//!    synced and anchored.
+//! 3. The copies replace their files, and fully purged files are removed.
 //!
-//! After a crash before 3 the old files are there, whole, and follow by themselves; the purge comes again when it is due.
-//! Entries about purges are never purged: they are what the rest is proven by.
+//! After a crash before step 3 the old files are intact and still chain, and the purge runs again when it is due. Purge
+//! entries are never purged, because verification depends on them.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -27,19 +28,19 @@ use super::log::{AuditLog, Segment, segments};
 use super::words::{AuditResource, EventType};
 use crate::meta::{Act, MetaStore, Operation};
 
-/// Most files one purge touches; what is left goes with the next.
+/// Maximum files per purge. The next purge handles the rest.
 const FILES: usize = 256;
 
-/// What goes.
+/// The rules that select entries to purge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PurgeRules {
     /// Entries older than this.
     pub before: Timestamp,
-    /// Of these types; with none, nothing goes.
+    /// The event types to purge. If empty, nothing is purged.
     pub types: BTreeSet<EventType>,
-    /// Only count.
+    /// Counts entries without removing them.
     pub dry_run: bool,
-    /// Entries after this position stay, because a reader has not had them.
+    /// Entries after this position are kept, because a reader has not consumed them.
     pub read_up_to: Option<u64>,
 }
 
@@ -51,47 +52,47 @@ impl PurgeRules {
     }
 }
 
-/// What went, or would.
+/// The result of a purge or a dry run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PurgeReport {
-    /// Entries looked at.
+    /// Entries examined.
     pub examined: u64,
     /// Entries removed.
     pub purged: u64,
     /// Files removed.
     pub files_removed: u64,
-    /// Files written anew.
+    /// Files rewritten.
     pub files_rewritten: u64,
 }
 
-/// What an entry about a purge says of a file.
+/// A purge entry's description of one file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Signed {
     /// Its first position.
     pub(super) first: u64,
-    /// Its last.
+    /// Its last position.
     pub(super) to: u64,
     /// The chain value before it.
     pub(super) follows: Chain,
-    /// That of its last line.
+    /// The chain value of its last line.
     pub(super) chain: Chain,
     /// The last event of the store up to its end.
     pub(super) event: u64,
-    /// What became of it.
+    /// The purge's effect on the file.
     pub(super) fate: Fate,
 }
 
-/// What becomes of a file.
+/// The effect of a purge on a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Fate {
     /// It is removed.
     Gone,
-    /// Another takes its place: the hash of that.
+    /// It is replaced by a copy with this hash.
     Kept(Chain),
 }
 
-/// What a line says of files, when it is an entry about a purge.
+/// Returns the files that a line describes, if it is a purge entry.
 pub(super) fn signed(line: &[u8]) -> Vec<Signed> {
     let needle = b"\"operation\":\"purge\"";
     if !line.windows(needle.len()).any(|part| part == needle) {
@@ -103,7 +104,7 @@ pub(super) fn signed(line: &[u8]) -> Vec<Signed> {
     }
 }
 
-/// What an entry says of files, when it is one about a purge.
+/// Returns the files that an entry describes, if it is a purge entry.
 pub(super) fn of_entry(entry: &AuditEntry) -> Vec<Signed> {
     if entry.told.operation != Operation::Purge || entry.told.kind != AuditResource::Audit {
         return Vec::new();
@@ -120,10 +121,10 @@ struct Planned {
 }
 
 impl AuditLog {
-    /// Removes what `rules` say, in the name of `act`.
+    /// Removes the entries that `rules` select, on behalf of `act`.
     ///
     /// # Errors
-    /// [`AuditError`]; nothing was removed unless the last step, putting files in place, failed.
+    /// [`AuditError`]; nothing was removed unless the last step, replacing the files, failed.
     pub async fn purge(
         &mut self,
         rules: &PurgeRules,
@@ -133,7 +134,7 @@ impl AuditLog {
         self.purge_unless(rules, act, meta, &|| false).await
     }
 
-    /// The same, unless `stop` says so before anything was removed.
+    /// Purges, unless `stop` returns true before anything is removed.
     ///
     /// # Errors
     /// [`AuditError::Stopped`]; else as [`AuditLog::purge`].
@@ -203,7 +204,7 @@ impl AuditLog {
         self.dir.join(format!("{first:020}.part"))
     }
 
-    /// Goes through a file and writes what would be left of it beside it, unless that is all or nothing of it.
+    /// Scans a file and, if it is partly purged, writes a copy with the remaining entries beside it.
     fn plan(&self, segment: &Segment, rules: &PurgeRules) -> Result<Planned, AuditError> {
         let file = self.fs.open(&self.dir.join(Segment::name(segment.first)), Access::Read)?;
         let mut planned = survey(&file, segment, rules)?;
@@ -228,7 +229,7 @@ impl AuditLog {
     }
 }
 
-/// What would go of a file.
+/// Determines which entries of a file would be purged.
 fn survey(file: &Arc<dyn File>, segment: &Segment, rules: &PurgeRules) -> Result<Planned, AuditError> {
     let nothing = Chain::default();
     let (mut first, mut kept) = (None, 0_u64);
@@ -256,8 +257,8 @@ fn survey(file: &Arc<dyn File>, segment: &Segment, rules: &PurgeRules) -> Result
     Ok(planned)
 }
 
-/// Calls `with` each line, what it follows, and the last event up to it. A file that does not follow is not purged:
-/// the evidence stays.
+/// Calls `with` on each line, its link to the previous line, and the last event up to it. A file with a broken chain is
+/// not purged, which preserves the evidence.
 fn each(
     file: &Arc<dyn File>,
     segment: &Segment,
@@ -292,13 +293,13 @@ fn each(
     }
 }
 
-/// What is left of a file, on its way to the disk.
+/// A writer for the remaining lines of a file.
 struct Left {
     file: Arc<dyn File>,
     at: u64,
     hash: blake3::Hasher,
     buffer: Vec<u8>,
-    /// What was removed last, until something else follows.
+    /// The marker for the current run of purged entries, pending until another line follows.
     stone: Option<Stone>,
 }
 
@@ -329,7 +330,7 @@ impl Left {
         Ok(())
     }
 
-    /// Writes the rest and syncs; the hash of all.
+    /// Flushes and syncs the file, and returns its hash.
     fn end(mut self) -> Result<Chain, AuditError> {
         if let Some(stone) = self.stone.take() {
             self.buffer.extend(stone.line()?);

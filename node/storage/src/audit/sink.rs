@@ -1,10 +1,10 @@
-//! What is no transaction on its way into the log: log-ins, refusals, pulls. And which types are not written at all.
+//! The queue for audit entries without a transaction (log-ins, refusals, pulls), and the set of disabled event types.
 //!
-//! What strangers can cause again and again (wrong passwords, refusals) is told when it first happens,
-//! and what follows of the same name and address within a minute in one entry, with its count. Pulls leave summaries (`pulls`).
+//! Events that anonymous clients can repeat (wrong passwords, refusals) are logged on first occurrence. Repeats with
+//! the same name and address within a minute become one entry with a count. Pulls are summarized (`pulls`).
 //!
-//! Owns a bounded queue in memory: what is in it when the process is killed is lost, as `docs/durability.md` says. Who
-//! notes something never waits; when the queue is full the note is dropped and counted, and the log says how many were.
+//! The queue is bounded and in memory, so a killed process loses it (`docs/durability.md`). Producers never block. When
+//! the queue is full an entry is dropped, and the log records the number dropped.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -22,21 +22,21 @@ use super::pulls::{PullKind, PullSummaries};
 use super::words::{AuditResource, EventType};
 use crate::meta::{Credential, Operation};
 
-/// Most entries that wait; each is at most a few kilobytes.
+/// Maximum queued entries. Each is at most a few kilobytes.
 const WAITING: usize = 8192;
 
-/// How long what comes again is counted before it is told.
+/// The period for which repeats are counted before they are logged.
 const COUNTED: Duration = Duration::from_secs(60);
 
-/// Names and addresses told apart in that time; the rest is told together.
+/// Maximum distinct names and addresses per period. The rest share one entry.
 const APART: usize = 256;
 
-/// The resource of the entry for those beyond.
+/// The resource name of that shared entry.
 pub(super) const OTHERS: &str = "more names and addresses than are told apart";
 
 const PULL: EventType = EventType { operation: Operation::Pull, kind: AuditResource::Artifact };
 
-/// The way into the log for what is no transaction. Cheap to clone; all clones are one.
+/// The sink for audit entries without a transaction. Cheap to clone; all clones share one queue.
 #[derive(Clone, Debug)]
 pub struct AuditSink(Arc<Mutex<Queue>>);
 
@@ -50,33 +50,33 @@ impl Default for AuditSink {
 #[derive(Debug, Default)]
 struct Queue {
     waiting: VecDeque<AuditDraft>,
-    /// Not written for want of room, and not told yet.
+    /// Entries dropped because the queue was full, and not yet reported.
     dropped: u64,
     off: BTreeSet<EventType>,
-    /// When the last note was made.
+    /// The time of the last entry.
     latest: Timestamp,
     repeated: Repeated,
-    /// Apart from the rest, so that a busy cluster does not hide who guesses passwords.
+    /// Counted separately, so that a busy cluster does not hide password guessing.
     refused_pulls: Repeated,
-    /// Of accounts, and of strangers.
+    /// Summaries for accounts, and for anonymous clients.
     pulls: [PullSummaries; 2],
-    /// The time by which [`AuditSink::take`] judges whether a minute of pulls is over.
+    /// The time that [`AuditSink::take`] uses to decide whether a minute of pulls is over.
     due: Timestamp,
 }
 
-/// What entries share that are counted together: type, name or image, address, project.
+/// The key by which repeats are grouped: type, name or image, address, project.
 type Sameness = (EventType, Arc<str>, Option<IpAddr>, Option<ScopeId>);
 
-/// What came again since `begun`.
+/// The repeats counted since `begun`.
 #[derive(Debug, Default)]
 struct Repeated {
     begun: Timestamp,
     told: BTreeMap<Sameness, Again>,
-    /// Of more names and addresses than are told apart.
+    /// Repeats beyond the limit on distinct names and addresses.
     others: Option<Again>,
 }
 
-/// The last of those that came again, and how many did.
+/// The last repeat, and the number of repeats.
 #[derive(Debug)]
 struct Again {
     last: AuditDraft,
@@ -94,7 +94,7 @@ impl Again {
 }
 
 impl Repeated {
-    /// Counts an entry about `subject`; gives it back when it is the first of its kind.
+    /// Counts an entry about `subject`. Returns it if it is the first of its kind.
     fn count(&mut self, subject: Arc<str>, draft: AuditDraft) -> Option<AuditDraft> {
         if self.told.is_empty() {
             self.begun = draft.act.at;
@@ -146,7 +146,7 @@ impl Queue {
 }
 
 impl AuditSink {
-    /// An empty one, which takes everything.
+    /// Creates an empty sink with all event types enabled.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -156,12 +156,12 @@ impl AuditSink {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has something written, soon. Never waits for the disk.
+    /// Queues an entry. Never waits for the disk.
     pub fn note(&self, draft: AuditDraft) {
         self.queue().note(draft);
     }
 
-    /// The same of what may come again and again: see the module.
+    /// Queues an entry that may repeat. Repeats within a minute become one entry with a count.
     pub fn note_repeated(&self, draft: AuditDraft) {
         let mut queue = self.queue();
         queue.tell_repeated(draft.act.at);
@@ -175,7 +175,7 @@ impl AuditSink {
         }
     }
 
-    /// Notes that a manifest was pulled. It is never dropped: without room in the queue, it waits in its summary.
+    /// Records a manifest pull. It is never dropped: if the queue has no space, it is counted in its summary.
     pub fn note_pull(&self, kind: PullKind, at: Timestamp, request: &Arc<str>) {
         let mut queue = self.queue();
         if queue.off.contains(&PULL) {
@@ -189,7 +189,7 @@ impl AuditSink {
         }
     }
 
-    /// Has what came again told, when its minute is over.
+    /// Queues the counted repeats whose minute is over.
     pub(super) fn tell_repeated(&self, now: Timestamp) {
         let mut queue = self.queue();
         queue.tell_repeated(now);
@@ -199,7 +199,7 @@ impl AuditSink {
         }
     }
 
-    /// Whether that is to be done.
+    /// Whether any counted repeats are due to be queued.
     pub(super) fn has_repeated(&self, now: Timestamp) -> bool {
         let queue = self.queue();
         queue.repeated.is_over(now)
@@ -207,36 +207,36 @@ impl AuditSink {
             || queue.pulls.iter().any(|pulls| pulls.is_over(now.max(queue.due)))
     }
 
-    /// The types that are not written from now on, whatever their source. What the log says of itself always is.
+    /// Sets the disabled event types, for all sources. The log's entries about itself can't be disabled.
     pub fn switch_off(&self, types: BTreeSet<EventType>) {
         self.queue().off = types.into_iter().filter(|off| !off.is_own()).collect();
     }
 
-    /// The types that are not written.
+    /// The disabled event types.
     #[must_use]
     pub fn switched_off(&self) -> BTreeSet<EventType> {
         self.queue().off.clone()
     }
 
-    /// Whether a type is written. Whoever makes many notes (pulls) may ask before making one.
+    /// Whether a type is enabled. Frequent producers (pulls) may check this before building an entry.
     #[must_use]
     pub fn writes(&self, of: EventType) -> bool {
         !self.queue().off.contains(&of)
     }
 
-    /// Whether nothing waits.
+    /// Whether nothing is queued.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         let queue = self.queue();
         queue.waiting.is_empty() && queue.dropped == 0 && !queue.pulls.iter().any(PullSummaries::has_ended)
     }
 
-    /// The time of the last note.
+    /// The time of the last entry.
     pub(super) fn latest(&self) -> Timestamp {
         self.queue().latest
     }
 
-    /// The oldest that wait; and, when there is room again, how many did not get in.
+    /// Dequeues the oldest entries and, once there is space again, an entry with the number dropped.
     pub(super) fn take(&self, limit: usize) -> Vec<AuditDraft> {
         let mut queue = self.queue();
         let count = queue.waiting.len().min(limit);
@@ -257,7 +257,7 @@ impl AuditSink {
         taken
     }
 
-    /// Puts back what could not be written.
+    /// Requeues entries that could not be written.
     pub(super) fn give_back(&self, drafts: Vec<AuditDraft>) {
         let mut queue = self.queue();
         for draft in drafts.into_iter().rev() {
@@ -282,7 +282,7 @@ mod tests {
         AuditDraft { act, told: AuditEvent::done(Operation::Login, AuditResource::User, name).refused("UNAUTHORIZED") }
     }
 
-    /// Who is told of, and how many were counted.
+    /// Drains the sink and returns each entry's actor and count.
     fn told(sink: &AuditSink) -> Vec<(String, Option<u64>)> {
         let count = |draft: &AuditDraft| draft.told.after.as_ref().and_then(|after| after["count"].as_u64());
         sink.take(WAITING).iter().map(|draft| (draft.act.actor.to_string(), count(draft))).collect()

@@ -1,4 +1,4 @@
-//! Stories of the log: what reaches it, what a crash leaves, what tampering shows, what a purge takes.
+//! Tests of the audit log: appends, crash recovery, tamper detection and purges.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -23,7 +23,7 @@ use crate::uploads::testing::Yard;
 use ground::world::faulty::{Call, Faulty};
 use ground::world::scratch::Scratch;
 
-/// Legal states looked at for each moment.
+/// Possible disk states checked per crash point.
 const STATES: usize = 8;
 
 fn open(disk: &Faulty, dir: &Scratch) -> AuditLog {
@@ -256,7 +256,7 @@ async fn a_purge_leaves_a_log_that_proves_itself_and_tampering_with_that_is_foun
     assert_eq!((report.purged, report.files_rewritten, report.files_removed), (4, 2, 0));
     let found = look(&fs, dir, &meta).await;
     assert_eq!((found.entries, found.purged, found.broken.clone()), (12, 4, None), "{found:?}");
-    // The rest of the first two files, and then more of what was purged once already.
+    // Purge the rest of the first two files, and more of a file that was already purged once.
     let report =
         log.purge(&rules("pull_artifact login_user create_project", 15), act("root", 99), &meta).await.unwrap();
     assert_eq!((report.purged, report.files_removed), (7, 2), "{report:?}");
@@ -388,7 +388,7 @@ fn what_recovery_cuts_is_kept_and_what_is_not_ours_is_put_aside() {
         assert_eq!(log.head().seq, 15);
         let (name, kept) = aside().into_iter().find(|(name, _)| name.contains("16.")).unwrap();
         assert_eq!((name.ends_with(".torn-0"), kept), (true, old));
-        // The rest of one line that was being written is no loss, and an empty file neither.
+        // A partly written line is not worth saving, nor is an empty file.
         put(&*fs, 11, &[&whole[..], b"{\"seq\":16,\"act\":{\"ac"].concat());
         fs.open(&dir.join(Segment::name(16)), protocol::seam::Access::Create).unwrap();
         AuditLog::open(Arc::clone(&fs), dir.into(), Health::new()).unwrap();

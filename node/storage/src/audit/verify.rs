@@ -1,9 +1,9 @@
-//! Walking the whole log: whether it is what was written. Changes nothing.
+//! Read-only verification of the whole audit log.
 //!
-//! Every line must follow from the one before. Where a purge removed lines, the log says so in entries of its own
-//! (`purge_audit`, see [`super::purge`]): a file with marks of a purge must be, byte for byte, one that such an entry
-//! names, and a file that is gone must be named with the chain values before and after it. Those entries are lines like
-//! all others, so who invents one breaks the chain; the end is held against the anchor in the metadata.
+//! Every line must chain to the previous one. Purges are recorded in `purge_audit` entries (see [`super::purge`]): a
+//! file with purge markers must match, byte for byte, a file that such an entry names, and a removed file must be named
+//! with the chain values before and after it. Those entries are ordinary lines, so forging one breaks the chain. The
+//! head is compared with the anchor in the metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,7 +22,7 @@ use super::purge::{Fate, Signed};
 use super::words::AuditResource;
 use crate::meta::Operation;
 
-/// What a walk found.
+/// The result of a verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditChainReport {
     /// Files.
@@ -33,9 +33,9 @@ pub struct AuditChainReport {
     pub purged: u64,
     /// The end of the log.
     pub head: Head,
-    /// Where the log begins, when a purge cut its beginning.
+    /// The start of the log, if a purge removed its beginning.
     pub begins_after: Option<Cut>,
-    /// Bytes at the end that a crash left unfinished and the next start cuts.
+    /// Trailing bytes left by a crash, which the next start truncates.
     pub unfinished: u64,
     /// The first place where the chain breaks.
     pub broken: Option<Broken>,
@@ -48,11 +48,11 @@ pub struct Cut {
     pub seq: u64,
     /// Its chain value.
     pub chain: Chain,
-    /// Who purged.
+    /// The actor of the purge.
     pub by: String,
 }
 
-/// A place where the log is not what was written.
+/// A location where the log differs from what was written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Broken {
     /// The file.
@@ -61,7 +61,7 @@ pub struct Broken {
     pub line: u64,
     /// The position that was expected there.
     pub seq: u64,
-    /// What is wrong.
+    /// A description of the defect.
     pub why: String,
 }
 
@@ -75,19 +75,19 @@ impl From<AuditChainReport> for AuditVerification {
     }
 }
 
-/// What the purges signed off.
+/// The file changes recorded by purges.
 #[derive(Debug, Default)]
 struct Purges {
     /// Files that are gone, by their first position.
     gone: BTreeMap<u64, (Signed, String)>,
-    /// What files with marks may be, by first position.
+    /// The allowed hashes of files with purge markers, by first position.
     kept: BTreeSet<(u64, Chain)>,
 }
 
-/// Walks the log in `dir`: these files, as long as they were then. `anchor` is what the metadata knows of its end.
+/// Verifies `segments` in `dir`, each up to its listed length. `anchor` is the head stored in the metadata.
 ///
 /// # Errors
-/// What the disk says. A broken chain is a finding, not an error.
+/// I/O errors. A broken chain is reported in the result, not as an error.
 pub fn verify(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -108,7 +108,7 @@ pub fn verify(
     Ok(walk.found)
 }
 
-/// What entries about purges say. Whether to believe them the walk shows.
+/// Collects the purge entries. The chain check later shows whether they are authentic.
 fn purges(fs: &dyn FileSystem, dir: &Path, segments: &[Segment]) -> io::Result<Purges> {
     let mut purges = Purges::default();
     for segment in segments {
@@ -141,7 +141,7 @@ struct Walk {
 }
 
 impl Walk {
-    /// Goes over files a purge removed, up to the position a file begins with; what is wrong with the gap otherwise.
+    /// Skips purged files up to position `first`. Fails with a description if purges do not account for the gap.
     fn over_gone(&mut self, first: u64) -> Result<(), String> {
         while self.found.head.seq + 1 < first {
             let next = self.found.head.seq + 1;
@@ -204,7 +204,7 @@ impl Walk {
         Ok(None)
     }
 
-    /// Follows one line; whether it is the mark of a purge.
+    /// Verifies one line, and returns whether it is a purge marker.
     fn line(&mut self, line: &[u8], first: bool) -> Result<bool, String> {
         let (content, chain) = split(line)?;
         let before = self.found.head;
@@ -259,7 +259,7 @@ impl Walk {
     }
 }
 
-/// Reads the files as they are now and walks them.
+/// Lists the current files and verifies them.
 ///
 /// # Errors
 /// As [`verify()`].

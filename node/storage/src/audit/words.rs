@@ -1,4 +1,4 @@
-//! The words of the audit log: kinds of things and types of events, as Harbor's clients know them. Owns no state.
+//! Resource types and event types of the audit log, with the names that Harbor's clients know.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -20,7 +20,7 @@ fn item_kinds() -> impl Iterator<Item = AuditResource> {
     ITEM_WORDS.keys().copied().map(AuditResource::Item)
 }
 
-/// A kind of thing, by the name Harbor gives it.
+/// A resource type, by its name in Harbor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AuditResource {
     /// A manifest.
@@ -29,7 +29,7 @@ pub enum AuditResource {
     Tag,
     /// A blob.
     Blob,
-    /// Versions that stand beside each other.
+    /// Concurrent versions.
     Conflict,
     /// A project.
     Project,
@@ -45,7 +45,7 @@ pub enum AuditResource {
     Robot,
     /// A role.
     Role,
-    /// The room a project may take.
+    /// A project's storage quota.
     Quota,
     /// A label.
     Label,
@@ -55,9 +55,9 @@ pub enum AuditResource {
     Audit,
     /// A site of the mesh.
     Site,
-    /// A registry that content is taken from.
+    /// An upstream registry.
     Registry,
-    /// An event for webhooks that no other entry or record tells of, such as a failed scan.
+    /// An event for webhooks that has no other entry or record, such as a failed scan.
     Event,
     /// An item of any other governed kind.
     Item(RecordKind),
@@ -98,7 +98,7 @@ impl AuditResource {
         Self::Event,
     ];
 
-    /// All of them.
+    /// Returns all resource types.
     pub fn all() -> impl Iterator<Item = Self> {
         Self::FIXED.into_iter().chain(item_kinds())
     }
@@ -129,7 +129,7 @@ impl AuditResource {
         }
     }
 
-    /// Whether what is said of it may hold secrets.
+    /// Whether its values may contain secrets.
     pub(super) const fn has_secrets(self) -> bool {
         matches!(self, Self::User | Self::Robot | Self::Configuration)
     }
@@ -157,7 +157,7 @@ impl From<GovernedKind> for AuditResource {
 }
 
 impl Operation {
-    /// All of them.
+    /// All operations.
     pub const ALL: [Self; 10] = [
         Self::Create,
         Self::Update,
@@ -189,16 +189,16 @@ impl Operation {
     }
 }
 
-/// What is switched off and purged together: `create_artifact`.
+/// An event type such as `create_artifact`: the unit that is disabled or purged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EventType {
-    /// What was done.
+    /// The operation.
     pub operation: Operation,
-    /// To what.
+    /// The resource type.
     pub kind: AuditResource,
 }
 
-/// The types an operator may switch off or purge: Harbor's, then those of things Harbor logs under none of them.
+/// The types an operator may disable or purge: Harbor's, then those that Harbor lacks.
 const TYPES: [(Operation, AuditResource); 47] = [
     (Operation::Create, AuditResource::Artifact),
     (Operation::Delete, AuditResource::Artifact),
@@ -250,10 +250,10 @@ const TYPES: [(Operation, AuditResource); 47] = [
 ];
 
 impl EventType {
-    /// How many of them Harbor names: those that come first.
+    /// The number of Harbor's types, which come first.
     pub const HARBORS: usize = 18;
 
-    /// What an operator may switch off or purge, Harbor's types first. What the log says of itself is not among them.
+    /// Returns the types an operator may disable or purge, Harbor's first. Excludes the log's entries about itself.
     pub fn all() -> impl Iterator<Item = Self> {
         let changes = |kind| [Operation::Create, Operation::Update, Operation::Delete].map(|change| (change, kind));
         TYPES.into_iter().chain(item_kinds().flat_map(changes)).map(|(operation, kind)| Self { operation, kind })
@@ -265,14 +265,14 @@ impl EventType {
         format!("{}_{}", self.operation.name(), self.kind.name())
     }
 
-    /// The type of that name, in any case of letters; none for one that can't be switched off or purged.
+    /// Parses a name, ignoring case. Returns `None` for a type that can't be disabled or purged.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         let name = name.trim().to_ascii_lowercase();
         Self::all().find(|known| known.name() == name)
     }
 
-    /// Whether it is the log's own word about itself, which nothing switches off or purges.
+    /// Whether the type describes the log itself. Such entries are never disabled or purged.
     #[must_use]
     pub fn is_own(self) -> bool {
         self.kind == AuditResource::Audit

@@ -31,10 +31,10 @@ const CHECKSUM: &str = "checksum";
 const LONGEST_NOTE: u64 = 32 << 20;
 /// Bytes copied at a time.
 const CHUNK: usize = 256 << 10;
-/// A tar file is made of blocks of this length.
+/// The tar block size.
 const BLOCK: u64 = 512;
 
-/// The checksum of all files so far, and how far the work is.
+/// The running checksum of all files, and the progress.
 struct Tally<'a> {
     hasher: blake3::Hasher,
     bytes: u64,
@@ -81,7 +81,7 @@ impl<'a> ArchiveWriter<'a> {
         Ok(writer)
     }
 
-    /// Adds the first `len` bytes of a file, and shows them to `watch`.
+    /// Adds the first `len` bytes of a file, and passes them to `watch`.
     pub(super) fn add(
         &mut self,
         name: &Path,
@@ -121,7 +121,7 @@ impl<'a> ArchiveWriter<'a> {
         self.end_entry(text.len() as u64)
     }
 
-    /// Writes the head of an entry alone, so that a failed read of its file is told apart from a failed write.
+    /// Writes only the header of an entry, so that a failed read of its file can be distinguished from a failed write.
     fn begin_entry(&mut self, name: &Path, len: u64) -> io::Result<()> {
         let mut head = tar::Header::new_gnu();
         head.set_entry_type(tar::EntryType::Regular);
@@ -139,11 +139,11 @@ impl<'a> ArchiveWriter<'a> {
     }
 }
 
-/// Takes the files of a back-up as they are read, before the checksum is known to be right.
+/// Receives the files of a back-up as they are read, before the checksum is verified.
 pub(super) trait Unpack {
-    /// The next file begins. Its name is one that a back-up may have, below a data directory.
+    /// Starts the next file. Its name is valid for a back-up, and relative to the data directory.
     fn begin(&mut self, name: &Path) -> Result<(), BackupError>;
-    /// Bytes of that file.
+    /// Writes bytes of the current file.
     fn write(&mut self, bytes: &[u8], at: u64) -> Result<(), BackupError>;
 }
 
@@ -187,7 +187,7 @@ pub(super) fn read(
     if read_note(&mut next()?, CHECKSUM, &mut tally)? != expected.as_bytes() {
         return Err(damaged("its bytes do not match its checksum"));
     }
-    // Whoever writes into a pipe would fail if the closing blocks were left unread.
+    // A process that writes into a pipe would fail if the closing blocks were left unread.
     io::copy(&mut archive.into_inner().take(LONGEST_NOTE), &mut io::sink()).map_err(unreadable)?;
     let contents = serde_json::from_slice(&contents).map_err(|_| damaged("its list of contents can't be read"))?;
     Ok(BackupReport { header, contents })

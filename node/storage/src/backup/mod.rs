@@ -1,8 +1,8 @@
-//! Back-ups: a data directory as one file, taken while the node runs, and the directory made again from that file.
+//! Back-up of a running node's data directory to one file, and restore from that file.
 //!
-//! - `archive`: the file's format;
-//! - `take`: which files go in, so that they fit one snapshot of the metadata;
-//! - `restore`: checking a back-up, and unpacking it so that no node starts on half of one.
+//! - `archive`: the file format;
+//! - `take`: selects files that are consistent with one metadata snapshot;
+//! - `restore`: verifies a back-up, and unpacks it so that no node starts on a partial restore.
 //!
 //! All of it runs in the command's process and blocks on the disk. A running node is only asked for snapshots.
 
@@ -22,12 +22,12 @@ use super::meta::MetaError;
 pub use restore::{check, restore};
 pub use take::{BackupSource, take};
 
-/// What a back-up says of itself at its start.
+/// The header at the start of a back-up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupHeader {
     /// The format of the back-up file.
     pub format: u32,
-    /// When it was begun: it holds all that was acknowledged before.
+    /// The start time. The back-up holds everything acknowledged before it.
     pub taken: Timestamp,
     /// The version of the program that wrote it.
     pub written_by: String,
@@ -39,10 +39,10 @@ pub struct BackupHeader {
     pub served_by: String,
 }
 
-/// What a back-up says of itself at its end.
+/// The summary at the end of a back-up.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupContents {
-    /// Layers, configurations and manifests that its metadata names and that are whole.
+    /// The number of intact layers, configurations and manifests that its metadata references.
     pub blobs: u64,
     /// Their bytes.
     pub blob_bytes: u64,
@@ -52,35 +52,35 @@ pub struct BackupContents {
     pub has_node_key: bool,
 }
 
-/// What is told of a back-up that was taken, checked or restored.
+/// The report on a back-up that was taken, checked or restored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct BackupReport {
     /// Its time and versions.
     #[serde(flatten)]
     pub header: BackupHeader,
-    /// What it holds.
+    /// The summary of its contents.
     #[serde(flatten)]
     pub contents: BackupContents,
 }
 
-/// Hears how many bytes were copied so far.
+/// A callback that receives the number of bytes copied so far.
 pub type Progress<'a> = &'a mut dyn FnMut(u64);
 
-/// Why a back-up was not taken or not restored.
+/// An error in taking or restoring a back-up.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// A file of the data directory.
+    /// I/O on a file of the data directory failed.
     #[error("{}: {source}", path.display())]
     File {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// What the disk said.
+        /// The I/O error.
         source: io::Error,
     },
-    /// The back-up's own file or pipe.
+    /// I/O on the back-up file or pipe failed.
     #[error("the back-up can't be written: {0}")]
     Output(io::Error),
-    /// The metadata.
+    /// Access to the metadata failed.
     #[error(transparent)]
     Meta(#[from] MetaError),
     /// There is nothing to back up.
@@ -92,13 +92,13 @@ pub enum BackupError {
     /// The node has content that its metadata does not name yet.
     #[error("the node is still bringing its earlier images into the mesh, and a back-up would miss them")]
     Joining,
-    /// Every snapshot named something that was gone before it was copied.
+    /// Every snapshot referenced something that was removed before it was copied.
     #[error("the node removed new content faster than it could be copied, {0} times in a row")]
     TooManyChanges(usize),
-    /// More blobs are lost than a back-up lists.
+    /// More blobs are lost than a back-up can list.
     #[error("more than {0} blobs of the node are missing or damaged")]
     TooMuchDamage(usize),
-    /// Some other file.
+    /// The file is not a back-up.
     #[error("this file was not written by `portolan backup`, or was compressed or encrypted since")]
     NotABackup,
     /// A back-up of a later version.
@@ -112,12 +112,12 @@ pub enum BackupError {
     NotEmpty(PathBuf),
 }
 
-/// Names the file that an error of the disk is about.
+/// Attaches a path to an I/O error.
 fn about(path: &Path) -> impl Fn(io::Error) -> BackupError {
     move |source| BackupError::File { path: path.to_owned(), source }
 }
 
-/// Visits the file `path`, or every file below the folder `path`; nothing when there is neither.
+/// Visits the file `path`, or every file below the folder `path`. Does nothing if the path is absent.
 fn each_file(
     fs: &dyn FileSystem,
     path: &Path,

@@ -1,7 +1,7 @@
-//! Checking a back-up, and making a data directory from it.
+//! Verifies a back-up and restores a data directory from it.
 //!
-//! The metadata is the first file to be made and has another name until everything is compared and durable. So after a
-//! crash no node starts on the directory, and the next restore knows that all files in it are its own to remove.
+//! The metadata file is created first, and has a temporary name until everything is verified and durable. So after a
+//! crash no node starts on the directory, and the next restore knows that it may remove all files in it.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -21,10 +21,11 @@ pub fn check(input: &mut dyn Read, progress: Progress<'_>) -> Result<BackupRepor
     archive::read(input, None, progress)
 }
 
-/// Makes the data directory `data`, which is empty or not there, from a back-up.
+/// Restores a back-up into `data`, which must be empty or absent.
 ///
 /// # Errors
-/// [`BackupError`]; once anything was unpacked, no node starts on the directory until a restore succeeds or the directory is removed.
+/// [`BackupError`]; once anything was unpacked, no node starts on the directory until a restore succeeds or the
+/// directory is removed.
 pub fn restore(
     fs: &dyn FileSystem,
     data: &Path,
@@ -37,14 +38,14 @@ pub fn restore(
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(BackupError::NotEmpty(data.to_owned())),
         outcome => outcome.map_err(about(data))?,
     };
-    // Again, now that nobody else can begin here.
+    // Check again, now that the directory is locked.
     let was_begun = refuse_unless_free(fs, data)?;
     let unfinished = data.join(UNFINISHED_RESTORE);
     let metadata = fs.open(&unfinished, Access::Create).map_err(about(&unfinished))?;
     let mut target = Target { fs, data, metadata, open: None, folders: BTreeSet::new() };
     target.clear()?;
     let report = target.fill(input, progress).inspect_err(|error| {
-        // Gives the room back if it can; the next restore removes what is left.
+        // Free the space if possible. The next restore removes the rest.
         drop(target.clear());
         if !was_begun && matches!(error, BackupError::NotABackup | BackupError::TooNew(_)) {
             drop(fs.remove_file(&unfinished));
@@ -56,7 +57,7 @@ pub fn restore(
     Ok(report)
 }
 
-/// Whether an earlier restore was begun there.
+/// Rejects a directory that is in use. Returns whether it holds an unfinished restore.
 fn refuse_unless_free(fs: &dyn FileSystem, data: &Path) -> Result<bool, BackupError> {
     let entries = unless_absent(fs.list(data)).map_err(about(data))?.unwrap_or_default();
     let names = || entries.iter().map(|entry| entry.name.as_str());
@@ -75,7 +76,7 @@ struct Target<'a> {
     metadata: Arc<dyn File>,
     /// The file being written.
     open: Option<(PathBuf, Arc<dyn File>)>,
-    /// Folders that got a new name, and are to be synced.
+    /// Folders with new entries, which need a sync.
     folders: BTreeSet<PathBuf>,
 }
 
@@ -97,7 +98,7 @@ impl Target<'_> {
         MetadataCopy::open(Arc::clone(&self.metadata))?.each_blob(|digest, row| {
             let path = blob_path(&blobs, digest);
             if damaged.contains(digest) {
-                // The node finds it missing, and takes it again from the next push or from another site.
+                // The node detects the missing blob, and gets it again from the next push or from another site.
                 for path in [tree_of(&path), path] {
                     unless_absent(self.fs.remove_file(&path)).map_err(about(&path))?;
                 }

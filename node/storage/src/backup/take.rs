@@ -1,8 +1,9 @@
-//! Taking a back-up: one snapshot of the metadata, and every blob that it names.
+//! Takes a back-up: one metadata snapshot, and every blob that it references.
 //!
-//! The node is not held up, so it may collect a blob between the snapshot and the copy. Then a newer snapshot is taken, which
-//! no longer names that blob, and only what is new in it is copied. The first snapshot that lacks nothing goes into the
-//! back-up. A blob that two snapshots name and that was absent after both is lost at the node, and is listed as damaged.
+//! The node keeps running, so it may collect a blob between the snapshot and the copy. Then a newer snapshot is taken,
+//! which no longer references that blob, and only its new blobs are copied. The first snapshot with no missing blob
+//! goes into the back-up. A blob that two snapshots reference and that was absent after both is lost at the node, and
+//! is listed as damaged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -20,7 +21,7 @@ use crate::identity;
 use crate::layout::{self, InBackup, LOCK, METADATA};
 use crate::meta::redb::{MetadataCopy, SnapshotFolder};
 
-/// Most snapshots one back-up takes. Each round copies only what came during the round before.
+/// Maximum snapshots per back-up. Each round copies only the blobs added during the previous round.
 const ROUNDS: usize = 20;
 
 /// Most damaged blobs a back-up lists.
@@ -32,14 +33,14 @@ pub struct BackupSource<'a> {
     pub fs: &'a dyn FileSystem,
     /// Its data directory.
     pub data: &'a Path,
-    /// Has the node take a snapshot of its metadata. Not called when the node is stopped.
+    /// Asks the node for a snapshot of its metadata. Not called when the node is stopped.
     pub snapshot: &'a dyn Fn() -> Result<(), String>,
 }
 
-/// Writes a back-up to `out`. A stopped node can't start meanwhile; a running one goes on as ever.
+/// Writes a back-up to `out`. A stopped node can't start meanwhile; a running one is unaffected.
 ///
 /// # Errors
-/// [`BackupError`]; what was written by then has no checksum, and no restore takes it.
+/// [`BackupError`]; the partial output has no checksum, so a restore rejects it.
 pub fn take(
     source: &BackupSource<'_>,
     now: Timestamp,
@@ -76,7 +77,7 @@ pub fn take(
             let has_node_key = state.files.iter().any(|found| found.name == key);
             return archive.finish(BackupContents { has_node_key, ..contents });
         }
-        // Frees the room of its temporary database.
+        // Frees the disk space of its temporary database.
         drop(state);
         state = source.state(lock.is_none())?;
         if state.metadata.format() != header.metadata_format {
@@ -86,14 +87,14 @@ pub fn take(
     Err(BackupError::TooManyChanges(ROUNDS))
 }
 
-/// A file that is held open, so that its bytes stay whatever the node does to its name.
+/// A file held open, so that its bytes stay readable if the node renames or removes it.
 struct OpenFile {
     name: PathBuf,
     file: Arc<dyn File>,
     len: u64,
 }
 
-/// The node at one moment, but for its blobs.
+/// The node's state at one moment, without its blobs.
 struct NodeState {
     metadata: MetadataCopy,
     files: Vec<OpenFile>,
@@ -112,7 +113,7 @@ impl BackupSource<'_> {
         Ok(Some(OpenFile { name, len: file.len().map_err(about(path))?, file }))
     }
 
-    /// Has the node take a snapshot of its database, and makes a database of that.
+    /// Asks the node for a snapshot, and builds a database from it.
     fn snapshot_of(&self, live: OpenFile) -> Result<OpenFile, BackupError> {
         (self.snapshot)().map_err(BackupError::NoSnapshot)?;
         let dir = self.data.join("snapshots");
@@ -125,7 +126,7 @@ impl BackupSource<'_> {
     fn state(&self, is_running: bool) -> Result<NodeState, BackupError> {
         let live = self.open(&self.data.join(METADATA))?.ok_or_else(|| BackupError::NoNode(self.data.to_owned()))?;
         let found = if is_running { self.snapshot_of(live)? } else { live };
-        // After the snapshot: the log has to reach at least to the entry that the metadata knows as its last.
+        // Read the log after the snapshot, so that it reaches at least the head anchored in the metadata.
         let mut files = self.audit_log()?;
         for (name, _) in layout::ENTRIES.iter().filter(|(_, in_backup)| *in_backup == InBackup::AsFound) {
             each_file(self.fs, &self.data.join(name), &mut |path| self.open(path).map(|file| files.extend(file)))?;
@@ -135,8 +136,8 @@ impl BackupSource<'_> {
         Ok(NodeState { metadata, files })
     }
 
-    /// The files of the audit log. A purge begins a new file before it changes others, so the same names before and after
-    /// mean that the files fit each other.
+    /// Opens the files of the audit log. A purge starts a new file before it changes others, so an unchanged list of
+    /// names means that the files are consistent.
     fn audit_log(&self) -> Result<Vec<OpenFile>, BackupError> {
         let folder = self.data.join("audit");
         let paths = || -> Result<Vec<PathBuf>, BackupError> {
@@ -154,17 +155,18 @@ impl BackupSource<'_> {
     }
 }
 
-/// What became of the blobs of the rounds so far.
+/// The state of the blobs from all rounds so far.
 #[derive(Default)]
 struct CopiedBlobs {
-    /// Those in the back-up, and whether their bytes have their digest.
+    /// Blobs in the back-up, and whether each matches its digest.
     written: BTreeMap<Digest, bool>,
-    /// Those that had no file, with the time of their push: a blob that was collected and pushed again has another.
+    /// Blobs that had no file, with their push time. A blob that was collected and pushed again has a different time.
     absent: BTreeSet<(Digest, Timestamp)>,
 }
 
 impl CopiedBlobs {
-    /// Copies what the metadata names and the back-up lacks. `None`: a blob was gone, and it takes a newer snapshot.
+    /// Copies the referenced blobs that the back-up lacks. Returns `None` if a blob was gone and a newer snapshot is
+    /// needed.
     fn add_missing(
         &mut self,
         source: &BackupSource<'_>,
@@ -187,7 +189,7 @@ impl CopiedBlobs {
         Ok(is_complete.then_some(contents))
     }
 
-    /// Copies a blob with its tree, once. Whether it is whole; `None` when it has no file.
+    /// Copies a blob with its tree, once. Returns whether it is intact, or `None` if it has no file.
     fn copy(
         &mut self,
         source: &BackupSource<'_>,

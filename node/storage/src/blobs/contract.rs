@@ -1,4 +1,4 @@
-//! What every blob engine is held to: one suite, run against each.
+//! The contract test suite, run against every blob engine.
 
 #[cfg(test)]
 mod suite {

@@ -50,10 +50,7 @@ struct Inner {
 }
 
 impl FileBlobs {
-    /// Opens the blobs under `data`, making and syncing what directories are missing. Blocks on the disk.
-    ///
-    /// # Errors
-    /// What the disk says.
+    /// Opens the blobs under `data`, creating and syncing missing directories. Blocks on the disk.
     pub fn open(
         fs: Arc<dyn FileSystem>,
         data: &Path,
@@ -85,8 +82,8 @@ impl FileBlobs {
     }
 }
 
-/// Makes the directories `00` to `ff`. They are synced also when all are there: a start that made them may have been
-/// killed before it did, or its sync failed, and no commit syncs what is above its own directory.
+/// Creates the directories `00` to `ff`. Syncs them even if all exist: the start that created them may have been killed
+/// before its sync, or the sync failed, and no commit syncs above its own directory.
 fn make_fan_out(fs: &dyn FileSystem, parent: &Path) -> io::Result<()> {
     fs.create_dir_all(parent)?;
     let here: BTreeSet<String> = fs.list(parent)?.into_iter().map(|entry| entry.name).collect();
@@ -115,14 +112,14 @@ pub fn blob_path(blobs: &Path, digest: &Digest) -> PathBuf {
     fan_out_path(blobs, digest.algorithm(), Inner::first(digest)).join(digest.hex())
 }
 
-/// The file of the tree over a blob.
+/// Returns the path of a blob's tree.
 pub(crate) fn tree_of(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".tree");
     name.into()
 }
 
-/// Whether a file of that name was there to be moved.
+/// Returns whether the file existed, mapping `NotFound` to `false`.
 fn moved(outcome: io::Result<()>) -> Result<bool, BlobStoreError> {
     match outcome {
         Ok(()) => Ok(true),
@@ -162,11 +159,11 @@ impl Inner {
         let path = self.path(&digest);
         let there = self.fs.file_len(&path)?;
         if !replace && there == Some(staged.size()) {
-            // Vouched for: whoever brought it waited for its sync.
+            // The existing file is trusted: its writer waited for the sync.
             staged.discard();
             return Ok(());
         }
-        // Of another length it is damaged, whatever a row says.
+        // A file of another length is damaged, whatever its row says.
         let replace = replace || there.is_some();
         match self.rename(&staged, &path, replace) {
             Ok(()) => {}
@@ -175,7 +172,7 @@ impl Inner {
                 return Ok(());
             }
             Err(error) => {
-                // The tree may have moved already: what is left can't be gone on with.
+                // The tree may already have moved, so the staged blob can't be resumed.
                 staged.discard();
                 return Err(disk(error));
             }
@@ -184,7 +181,7 @@ impl Inner {
         self.sync_dir(digest.algorithm(), Self::first(&digest))
     }
 
-    /// The tree first: a blob with its name has its tree.
+    /// Renames the tree first, so that a committed blob always has its tree.
     fn rename(&self, staged: &StagedBlob, path: &Path, replace: bool) -> io::Result<()> {
         if let Some(tree) = staged.tree() {
             self.fs.rename(tree, &tree_of(path))?;
@@ -207,7 +204,7 @@ impl Inner {
         .map_err(BlobStoreError::ReadOnly)
     }
 
-    /// Moves a blob and its tree to `to`, the blob first: a tree alone is nothing anybody looks for.
+    /// Moves a blob and its tree to `to`, the blob first: a tree without its blob is never looked up.
     fn set_aside(&self, digest: &Digest, to: &Path) -> Result<bool, BlobStoreError> {
         let path = self.path(digest);
         let there = moved(self.fs.rename(&path, to))?;
@@ -222,7 +219,7 @@ impl Inner {
         self.set_aside(digest, &self.trash.join(name))
     }
 
-    /// By way of the trash: what a crash leaves there goes with the next run of garbage collection.
+    /// Deletes through the trash, so that the next garbage collection removes anything a crash leaves.
     fn discard(&self, digest: &Digest) -> Result<bool, BlobStoreError> {
         self.check_health()?;
         let aside = self.trash.join(format!("0-{}-{}", digest.algorithm(), digest.hex()));
@@ -262,7 +259,7 @@ impl Inner {
         };
         let Some(newest) = self.fs.list(&self.trash)?.iter().filter_map(time).max() else { return Ok(false) };
         let (from, path) = (self.trash.join(format!("{newest}-{name}")), self.path(digest));
-        // The tree first: a blob with its name has its tree.
+        // Rename the tree first, so that a committed blob always has its tree.
         moved(self.fs.rename(&tree_of(&from), &tree_of(&path)))?;
         if !moved(self.fs.rename(&from, &path))? {
             return Ok(false);
@@ -320,8 +317,8 @@ impl Inner {
         Ok((page, false))
     }
 
-    /// One fan-out directory. It is synced first, so that what is listed survives a power cut: a name may be left of a
-    /// commit that never was answered, and a rebuild will point rows at it.
+    /// Lists one fan-out directory. Syncs it first, so that the listed blobs survive a power cut: a file may be left
+    /// from an unacknowledged commit, and a rebuild will point rows at it.
     fn list_dir(&self, algorithm: Algorithm, first: u8) -> Result<Vec<Listed>, BlobStoreError> {
         let entries = self.fs.list(&self.dir(algorithm, first))?;
         if !entries.is_empty() && self.health.read_only().is_none() {
@@ -428,7 +425,7 @@ struct SyncState {
 }
 
 impl DirSync {
-    /// Returns once a sync that began after this call has ended well: `sync`, or another caller's.
+    /// Returns once a sync that began after this call has succeeded: `sync`, or another caller's.
     fn run(&self, sync: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
         let mut state = self.lock();
         let needed = state.begun + 1;
@@ -439,7 +436,7 @@ impl DirSync {
             }
         }
         if let Some(cause) = &state.failed {
-            // Never again after a failure: the kernel might say that all is well.
+            // Never retry a failed sync: the kernel might falsely report success.
             return Err(cause.clone());
         }
         state.begun += 1;

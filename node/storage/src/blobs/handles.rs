@@ -1,9 +1,9 @@
-//! Open files of the blobs read most recently, so that a popular small blob costs a read and no open.
+//! A cache of open files for recently read blobs, so that a popular small blob costs a read and no open.
 //!
-//! State: a bounded table in memory. A handle stays valid when its name is taken away, so a stale one would go on serving
-//! bytes that were quarantined or removed. Therefore whoever changes a name calls [`Handles::forget`] after the change,
-//! and an open that began before it is not kept: it carries the epoch it began in. Other programs and failing disks tell
-//! nobody, so a handle is used for a second only.
+//! State: a bounded table in memory. A handle stays valid after its file is renamed or unlinked, so a stale one would
+//! keep serving quarantined or removed bytes. Callers therefore call [`Handles::forget`] after changing a file name,
+//! and an open that began earlier is not cached, which its epoch shows. Other programs and failing disks give no
+//! notice, so a handle expires after one second.
 
 use std::collections::HashMap;
 use std::sync::PoisonError;
@@ -15,10 +15,10 @@ use protocol::Digest;
 
 use super::OpenBlob;
 
-/// Handles kept, all shards together; each costs a file descriptor.
+/// Maximum cached handles across all shards. Each costs a file descriptor.
 const KEPT: usize = 512;
 const SHARDS: usize = 16;
-/// How long a handle stands for its name.
+/// The lifetime of a cached handle.
 const TRUSTED: Duration = Duration::from_secs(1);
 
 /// Open files by digest.
@@ -30,7 +30,7 @@ pub(super) struct Handles {
 
 #[derive(Debug, Default)]
 struct Shard {
-    /// Raised by each [`Handles::forget`].
+    /// Incremented by each [`Handles::forget`].
     epoch: u64,
     open: HashMap<Digest, Entry>,
 }
@@ -43,7 +43,7 @@ struct Entry {
     opened: Duration,
 }
 
-/// When an open began. Without it nothing is kept.
+/// The epoch and time at which an open began. Required to cache the handle.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Began(u64, Duration);
 
@@ -63,7 +63,7 @@ impl Handles {
         self.clock.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// An open handle, or the right to bring one.
+    /// Returns the cached handle or, on a miss, the token needed to cache one.
     pub(super) fn get(&self, digest: &Digest, now: Duration) -> Result<OpenBlob, Began> {
         let mut shard = self.shard(digest);
         let epoch = shard.epoch;
@@ -76,7 +76,8 @@ impl Handles {
         }
     }
 
-    /// Keeps a handle, unless a name of its shard changed since its open began. The one used longest ago makes room.
+    /// Caches a handle, unless a file name in its shard changed since the open began. Evicts the least recently used
+    /// handle if the shard is full.
     pub(super) fn keep(&self, digest: &Digest, blob: &OpenBlob, began: Began) {
         let used = self.tick();
         let mut shard = self.shard(digest);
@@ -92,7 +93,7 @@ impl Handles {
         shard.open.insert(*digest, Entry { blob: blob.clone(), used, opened: began.1 });
     }
 
-    /// The name changed: what was open under it is no longer what it names. Call it after the change.
+    /// Invalidates the handle for a digest. Call it after renaming or removing the file.
     pub(super) fn forget(&self, digest: &Digest) {
         let mut shard = self.shard(digest);
         shard.epoch += 1;

@@ -1,4 +1,4 @@
-//! Blobs in memory: the second engine, for tests of what stands above. A crash loses everything.
+//! An in-memory blob engine for tests of higher layers. A crash loses everything.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +13,7 @@ use protocol::{Digest, Timestamp};
 
 use super::{Answer, BlobStore, BlobStoreError, Listed, OpenBlob, StagedBlob, Trash};
 
-/// A blob store of this process's life.
+/// An in-memory blob store.
 #[derive(Debug)]
 pub struct MemoryBlobs {
     clock: Arc<dyn Clock>,
@@ -38,13 +38,13 @@ impl MemoryBlobs {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts bytes under a name without looking at them: rot, and files nobody knows, for tests.
+    /// Stores bytes without verifying the digest, so that tests can simulate corruption and orphaned files.
     #[cfg(test)]
     pub(crate) fn plant(&self, digest: Digest, bytes: Bytes) {
         self.state().blobs.insert(digest, bytes);
     }
 
-    /// Loses what the trash has of a digest, for tests.
+    /// Drops a digest from the trash, for tests.
     #[cfg(test)]
     pub(crate) fn forget(&self, digest: &Digest) {
         self.state().trash.retain(|(_, name, _)| name != digest);
@@ -151,7 +151,7 @@ impl BlobStore for MemoryBlobs {
     }
 }
 
-/// Bytes as a file that is never written to.
+/// A read-only file in memory.
 #[derive(Debug)]
 struct MemoryFile(Bytes);
 

@@ -1,10 +1,10 @@
 //! The contract of the blob engines.
 //!
-//! A blob is immutable and named by its digest. [`BlobStore::commit`] takes only a [`StagedBlob`] file, which exists
-//! only when its bytes were hashed, compared and synced ([`crate::uploads`]): there is no other way in.
+//! A blob is immutable and named by its digest. The only way to add one is [`BlobStore::commit`] with a [`StagedBlob`],
+//! which exists only once its bytes were hashed, verified and synced ([`crate::uploads`]).
 //!
-//! Engines: [`files`] (the default) and [`memory`]; [`contract`] holds both to what stands here. The caller
-//! ([`crate::Store`]) holds the digest's lock around `commit` and `remove`, so neither races the other.
+//! Engines: [`files`] (the default) and [`memory`]; [`contract`] tests both. The caller ([`crate::Store`]) holds the
+//! digest's lock around `commit` and `remove`, so neither races the other.
 
 pub mod contract;
 pub mod files;
@@ -22,13 +22,13 @@ use protocol::seam::File;
 
 pub use crate::uploads::StagedBlob;
 
-/// The answer of a blob engine, on its way.
+/// The boxed future that a blob engine returns.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, BlobStoreError>> + Send + 'a>>;
 
-/// Why a blob engine could not do what was asked.
+/// An error from a blob engine.
 #[derive(Debug, thiserror::Error)]
 pub enum BlobStoreError {
-    /// The store takes no writes: a sync failed.
+    /// The store is read-only because a sync failed.
     #[error("the store is read-only: {0}")]
     ReadOnly(String),
     /// The disk is full.
@@ -60,20 +60,20 @@ pub struct DamagedBlob {
 /// A blob found by [`BlobStore::list`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Listed {
-    /// Its name.
+    /// Its digest.
     pub digest: Digest,
     /// Its length.
     pub size: u64,
 }
 
-/// What lies in the trash.
+/// Statistics of the trash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Trash {
     /// Blobs.
     pub files: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// When the last of them came there.
+    /// The time at which the last blob was moved there.
     pub newest: Option<protocol::Timestamp>,
 }
 
@@ -87,9 +87,9 @@ impl Trash {
 
 /// The contract of a blob engine.
 pub trait BlobStore: Debug + Send + Sync + 'static {
-    /// Moves staged bytes to their name; when it returns, name and bytes survive a power cut. `replace` false: bytes
-    /// that have the name already, and as many, stay and the staged ones are dropped; true: they give way (they are
-    /// damaged, or nobody vouches for them).
+    /// Commits staged bytes under their digest. On return, the blob survives a power cut. If `replace` is false, an
+    /// existing blob of the same length is kept and the staged bytes are dropped. If true, the existing blob is
+    /// replaced (it is damaged or untrusted).
     fn commit(&self, staged: StagedBlob, replace: bool) -> Answer<'_, ()>;
 
     /// Opens a blob; `None` when there is none of that name. Does not block on the disk beyond the open itself.
@@ -98,7 +98,7 @@ pub trait BlobStore: Debug + Send + Sync + 'static {
     /// [`BlobStoreError::Io`] when the disk fails.
     fn open(&self, digest: &Digest) -> Result<Option<OpenBlob>, BlobStoreError>;
 
-    /// The same without a handle that is still open, for who checks that the file is there and whole.
+    /// Opens a blob, bypassing cached handles, for callers that check that the file exists and is intact.
     ///
     /// # Errors
     /// As [`BlobStore::open`].
@@ -113,14 +113,13 @@ pub trait BlobStore: Debug + Send + Sync + 'static {
     /// [`BlobStoreError::Io`] when the disk fails.
     fn open_tree(&self, digest: &Digest) -> Result<Option<OpenBlob>, BlobStoreError>;
 
-    /// Takes a blob's name away and keeps its bytes in the trash, where a commit of the same digest does not look.
-    /// Returns whether there was one.
+    /// Moves a blob to the trash, where a commit of the same digest does not see it. Returns whether it existed.
     fn remove<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool>;
 
-    /// Removes a blob's bytes for good: what can be had again elsewhere needs no second chance. Returns whether there was one.
+    /// Deletes a blob permanently, for content that can be fetched again. Returns whether it existed.
     fn discard<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool>;
 
-    /// Moves damaged bytes aside, where a person can look at them. Returns whether there were any.
+    /// Moves a damaged blob to the quarantine for inspection. Returns whether it existed.
     fn quarantine<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool>;
 
     /// Opens a blob in the quarantine; `None` when there is none, or the engine does not give damaged bytes back.
@@ -136,18 +135,19 @@ pub trait BlobStore: Debug + Send + Sync + 'static {
         Box::pin(async { Ok(Vec::new()) })
     }
 
-    /// Gives bytes of that digest in the trash, the newest ones, their name back, in place of what has it; when it
-    /// returns, the name survives a power cut. Returns whether there were any. They are not looked at: the caller does.
-    /// For a rebuild, whose rows may be older than what GC has taken since.
+    /// Restores the newest copy of a digest from the trash, replacing any existing blob. On return, it survives a power
+    /// cut. Returns whether there was a copy. The caller must verify the bytes. Used by a rebuild, whose rows may
+    /// predate a garbage collection.
     fn revive<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool>;
 
     /// Unlinks what has been in the trash since before `before`; returns number and bytes.
     fn empty_trash(&self, before: protocol::Timestamp) -> Answer<'_, (u64, u64)>;
 
-    /// What lies in the trash now.
+    /// Returns statistics of the trash.
     fn in_trash(&self) -> Answer<'_, Trash>;
 
-    /// Blobs by name, after one, at most `limit`, and whether more follow. What is listed survives a power cut (unless
-    /// the store is read-only): a name may be left of a commit that was never answered, and a rebuild points rows at it.
+    /// Lists up to `limit` blobs after `after`, in digest order, and whether more follow. Listed blobs survive a power
+    /// cut (unless the store is read-only): a file may be left from an unacknowledged commit, and a rebuild points rows
+    /// at it.
     fn list(&self, after: Option<Digest>, limit: usize) -> Answer<'_, (Vec<Listed>, bool)>;
 }

@@ -1,8 +1,8 @@
-//! The root key as text that a passphrase opens, to be kept elsewhere. Holds no state.
+//! The root key as passphrase-protected text, for storage off the node.
 //!
-//! argon2id makes a key of passphrase and salt, and ChaCha20-Poly1305 seals the seed with it. Each salt is new, so each key
-//! seals once, and the nonce can be zero. What stands above the sealed bytes is sealed with them: nobody makes the text say
-//! another public key, or a cheaper way to its own.
+//! argon2id derives a key from the passphrase and salt, and ChaCha20-Poly1305 encrypts the seed with it. Each salt is
+//! new, so each key is used once and the nonce can be zero. The header is authenticated too, so nobody can change the
+//! public key or lower the cost parameters.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use protocol::identity::{NodeKey, NodeSecret};
@@ -11,31 +11,31 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 
 use super::{ROOT, bytes_of, digits, parse_key};
 
-/// What the text begins with.
+/// The first line of the text.
 const HEADING: &str = "portolan sealed root key 1";
 
-/// Memory in KiB, passes, lanes: what RFC 9106 recommends where memory is short.
+/// Memory in KiB, passes and lanes, as RFC 9106 recommends for memory-constrained systems.
 const COST: [u32; 3] = [64 * 1024, 3, 4];
 
-/// The most a text may ask for.
+/// The highest cost parameters accepted from a text.
 const MOST: [u32; 3] = [1024 * 1024, 16, 16];
 
-/// Fewest characters of a passphrase.
+/// Minimum length of a passphrase, in characters.
 pub const SHORTEST: usize = 12;
 
-/// Why there is no key.
+/// An error in sealing or opening a root key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SealedKeyError {
-    /// It is something else.
+    /// The text is not a root key.
     #[error("this is not a Portolan root key (sealed or plain), or it is damaged")]
     NoKey,
-    /// The passphrase is another.
+    /// The passphrase is wrong.
     #[error("the passphrase does not open this key")]
     Passphrase,
-    /// It protects nothing.
+    /// The passphrase is too short.
     #[error("a passphrase for the root key must have {SHORTEST} characters or more")]
     Short,
-    /// There is no memory for it.
+    /// There is not enough memory to derive the key.
     #[error("the key can't be derived from the passphrase: that needs 64 MiB of memory")]
     Memory,
 }
@@ -68,13 +68,13 @@ fn seal_at(
     Ok(format!("{head}sealed {}\n", digits(&seed)))
 }
 
-/// Whether a text wants a passphrase.
+/// Whether a text needs a passphrase.
 #[must_use]
 pub fn is_sealed(text: &str) -> bool {
     text.starts_with(HEADING)
 }
 
-/// The key in a text: one of [`seal`], or the file as it stands in `identity/`, which needs no passphrase.
+/// Reads the key from the output of [`seal`], or from the plain file in `identity/`, which needs no passphrase.
 pub fn open(text: &str, passphrase: &str) -> Result<NodeSecret, SealedKeyError> {
     if !is_sealed(text) {
         return parse_key(ROOT.heading, text.as_bytes()).ok_or(SealedKeyError::NoKey);

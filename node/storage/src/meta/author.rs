@@ -1,8 +1,8 @@
-//! What this node says: records made, placed and signed, the same way for every engine.
+//! Creates, sequences and signs this node's records, the same way for every engine.
 //!
-//! An engine keeps the [`Pen`] with its rows and puts it down in the transaction that keeps what it wrote: a place or a
-//! time is durable exactly when the record that has it is, so a crash gives none out twice. A node writes under the grant
-//! its membership names; what proves that grant is in the store before anything is written under it.
+//! An engine stores the [`Pen`] with its rows, in the same transaction as the records it wrote. A sequence number or
+//! time is thus durable exactly when its record is, and none is issued twice after a crash. A node writes under the
+//! grant in its membership; the proof of that grant is stored before any record is written under it.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -28,21 +28,21 @@ use super::{Act, MetaError, PublishManifest, StoredProject};
 /// Bytes of a blob's claim: two hashes of up to 64 and 32 bytes, lengths and the like.
 const CLAIM: usize = 64 + 32 + 16;
 
-/// Who writes: the node's key, the mesh it is in, and where its random numbers come from. Cheap to clone.
+/// The author of this node's records: its key, membership and entropy source. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Author {
     secret: NodeSecret,
-    /// All clones are the same one: who holds an older one writes under the renewed grant, too.
+    /// Shared by all clones, so that older clones also write under a renewed grant.
     membership: Arc<RwLock<Arc<MeshMembership>>>,
-    /// What its site is called, which a renewed grant leaves as it is; `None` for the root itself.
+    /// The site's name, which a renewed grant does not change. `None` for the root itself.
     site: Option<Arc<str>>,
     entropy: Arc<dyn Entropy>,
 }
 
-/// The mesh a node is in, and by what right.
+/// A node's mesh and the grants that admit it.
 #[derive(Clone, Debug)]
 pub struct MeshMembership {
-    /// The key all trust begins at.
+    /// The root of trust.
     pub root: NodeKey,
     /// The grant it writes under; [`RecordId::NONE`] for the root itself.
     pub grant: RecordId,
@@ -51,26 +51,27 @@ pub struct MeshMembership {
 }
 
 impl MeshMembership {
-    /// By a chain of grants; `None` when it is empty.
+    /// Creates a membership from a chain of grants. Returns `None` if the chain is empty.
     #[must_use]
     pub fn by(root: NodeKey, chain: Vec<StoredRecord>) -> Option<Self> {
         let grant = chain.last()?.record.id();
         Some(Self { root, grant, chain })
     }
 
-    /// Whether this node began the mesh: what a mesh has from its beginning, it makes. It alone has the first block of ids.
+    /// Whether this node founded the mesh. The founder creates the mesh's initial items, and alone has the first block
+    /// of ids.
     #[must_use]
     pub fn is_founder(&self) -> bool {
         self.ids().contains(1)
     }
 
-    /// What the site is called.
+    /// The site's name.
     #[must_use]
     pub fn site(&self) -> Option<String> {
         MeshTrust::evaluate(self.root, &self.chain).grant(&self.grant).map(|grant| grant.site.clone())
     }
 
-    /// The numeric ids this node gives out.
+    /// The numeric ids that this node may allocate.
     #[must_use]
     pub fn ids(&self) -> IdBlock {
         if self.grant == RecordId::NONE {
@@ -80,17 +81,17 @@ impl MeshMembership {
     }
 }
 
-/// How far the last time given out may be ahead of a correct clock: as far as records of others, and a margin.
+/// The most that the last issued time may be ahead of a correct clock: the tolerance for peers' records, plus a margin.
 pub(super) const AHEAD: Duration = protocol::record::TOLERATED_AHEAD.saturating_add(Duration::from_secs(10));
 
-/// Where the author's hand is.
+/// The author's write position: incarnation, sequence number and time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Pen {
-    /// The life of its counter.
+    /// The incarnation of the sequence counter.
     pub(super) incarnation: Incarnation,
-    /// The last place given out in it.
+    /// The last sequence number issued in this incarnation.
     pub(super) seq: u64,
-    /// The last time given out in any.
+    /// The last time issued in any incarnation.
     pub(super) last: HybridTime,
 }
 
@@ -103,14 +104,14 @@ pub(super) struct Prepared {
 }
 
 impl Author {
-    /// A member of a mesh.
+    /// Creates the author for a member of a mesh.
     #[must_use]
     pub fn new(secret: NodeSecret, membership: MeshMembership, entropy: Arc<dyn Entropy>) -> Self {
         let site = membership.site().map(Arc::from);
         Self { secret, membership: Arc::new(RwLock::new(Arc::new(membership))), site, entropy }
     }
 
-    /// The holder of a root key.
+    /// Creates the author for the holder of a root key.
     #[must_use]
     pub fn root(secret: NodeSecret, entropy: Arc<dyn Entropy>) -> Self {
         let membership = MeshMembership { root: secret.key(), grant: RecordId::NONE, chain: Vec::new() };
@@ -123,24 +124,25 @@ impl Author {
         &self.secret
     }
 
-    /// The name it signs under.
+    /// Its public key.
     #[must_use]
     pub fn key(&self) -> NodeKey {
         self.secret.key()
     }
 
-    /// Where it belongs, as of now.
+    /// Its current membership.
     #[must_use]
     pub fn membership(&self) -> Arc<MeshMembership> {
         Arc::clone(&self.membership.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// From now on it writes by another grant of its own. What proves that one is kept already.
+    /// Switches to another of this node's grants. The proof of that grant must already be stored.
     pub fn adopt(&self, membership: MeshMembership) {
         *self.membership.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(membership);
     }
 
-    /// The era in which it writes tags of a project in this mode; or the site that does, when it does not.
+    /// Returns the era in which this node writes tags of a project in `mode`. Fails with the home site's name if only
+    /// that site may write them.
     pub(super) fn era(&self, mode: Option<(TagMode, u32)>) -> Result<Era, String> {
         match mode {
             Some((TagMode::Home(site), epoch)) if self.site.as_deref() == Some(&*site) => Ok(Era { epoch, home: true }),
@@ -162,12 +164,13 @@ impl Author {
         bytes
     }
 
-    /// A new life of its counter; times go on after `last`.
+    /// Starts a new incarnation of the counter. Times continue after `last`.
     pub(super) fn take_up(&self, last: HybridTime) -> Pen {
         Pen { incarnation: Incarnation(u64::from_le_bytes(self.random())), seq: 0, last }
     }
 
-    /// The clock was ahead and is right now: whether times would go on ahead of it. Then a new life begins by what it says.
+    /// Starts a new incarnation at `now` if the last issued time is too far ahead of the corrected clock. Returns
+    /// whether it did.
     pub(super) fn set_back(&self, pen: &mut Pen, now: Timestamp) -> bool {
         let was_ahead = pen.last.moment() > now.plus(AHEAD);
         if was_ahead {
@@ -176,7 +179,7 @@ impl Author {
         was_ahead
     }
 
-    /// A project that is about to be made: its scope, and what its record says.
+    /// Returns the scope and record value for a new project.
     pub(super) fn project(&self, project: &StoredProject) -> (ScopeId, Vec<u8>) {
         let nonce = self.random();
         let settings = ProjectSettings::new(project.created, project.public, project.sparse);
@@ -206,10 +209,10 @@ impl Author {
         Ok(Prepared { before, value: extended.or_else(|| value.map(<[u8]>::to_vec)) })
     }
 
-    /// Writes a version of `topic` that follows `heads`; `value` is `None` to delete. The pen moves on.
+    /// Writes a version of `topic` that follows `heads`, and advances `pen`. `value` is `None` to delete.
     ///
     /// # Errors
-    /// [`MalformedRecord`] when it exceeds a limit of the protocol; the pen stays where it was.
+    /// [`MalformedRecord`] if it exceeds a protocol limit; `pen` is then unchanged.
     pub(super) fn write(
         &self,
         pen: &mut Pen,
@@ -220,7 +223,7 @@ impl Author {
     ) -> Result<Record, MalformedRecord> {
         let time = next_time(pen.last, act);
         let seq = pen.seq.saturating_add(1);
-        // More are merged in steps: what is not named here stays a head.
+        // Further heads are merged in later steps: a head not named here stays a head.
         let prev = heads.iter().take(MAX_PREV).copied().collect();
         let is_content = matches!(topic.kind, RecordKind::TAG | RecordKind::MANIFEST);
         let suffix = act.via.forwarded_by.filter(|_| is_content).map(|site| site.actor_suffix()).unwrap_or_default();
@@ -242,8 +245,8 @@ impl Author {
     }
 }
 
-/// The next time after the last one. It becomes durable with the record that has it, so the bound of the clock is the
-/// last time itself, raised by each record's own transaction.
+/// Returns the next time after `last`. It becomes durable with its record, so the clock's bound is the last time
+/// itself, raised by each record's own transaction.
 fn next_time(last: HybridTime, act: &Act) -> HybridTime {
     let mut clock = HybridClock::resume(last);
     loop {
@@ -254,7 +257,7 @@ fn next_time(last: HybridTime, act: &Act) -> HybridTime {
     }
 }
 
-/// An actor's name, cut where a record has no room for more.
+/// Truncates an actor's name to fit a record.
 fn shortened(actor: &str, most: usize) -> &str {
     let mut end = actor.len().min(most);
     while !actor.is_char_boundary(end) {
@@ -263,7 +266,7 @@ fn shortened(actor: &str, most: usize) -> &str {
     &actor[..end]
 }
 
-/// Under which of a project's tag modes a tag is written.
+/// The tag mode of a project under which a tag is written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Era {
     epoch: u32,
@@ -278,13 +281,13 @@ impl From<u32> for Era {
     }
 }
 
-/// What a record of a tag says. `None`: it is deleted.
+/// Encodes the value of a tag record. `None` deletes the tag.
 pub(super) fn tagged(digest: Option<Digest>, era: impl Into<Era>) -> Vec<u8> {
     let Era { epoch, home } = era.into();
     TagValue::new(digest, epoch, home).to_bytes()
 }
 
-/// What a record of a manifest says, with as many of `claims` as fit; `None` when its children alone are too many.
+/// Encodes the value of a manifest record, with as many `claims` as fit. Returns `None` if it has too many children.
 pub(super) fn pushed(publish: &PublishManifest, claims: impl IntoIterator<Item = BlobClaim>) -> Option<Vec<u8>> {
     if publish.children.len() > MAX_CHILDREN {
         return None;
@@ -336,7 +339,7 @@ pub(crate) mod tests {
         }
         assert_eq!(before.moment(), Timestamp(20));
         assert_ne!(author.take_up(before).incarnation, pen.incarnation);
-        // The clock was an hour ahead, and others say that it is right now.
+        // The clock was an hour ahead, and peers confirm that it is correct now.
         let write = |pen: &mut Pen, now| author.write(pen, topic(), None, &[], &act(now, "a")).unwrap();
         let place = |record: &Record| record.body().unwrap().position;
         let ahead = write(&mut pen, 3_600_000);

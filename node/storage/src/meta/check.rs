@@ -1,7 +1,7 @@
-//! Whether the rows are what the records say: all of them, judged and viewed from nothing by [`protocol::view`].
+//! A read-only consistency check of all rows against the records, evaluated from scratch by [`protocol::view`].
 //!
-//! Owns no state and changes nothing. It knows no engine: both answer through [`MetaStore`], so the same check holds
-//! each of them, in tests and after a rebuild. Its memory follows the largest project.
+//! It uses only [`MetaStore`], so the same check covers both engines, in tests and after a rebuild. Its memory use is
+//! proportional to the largest project.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,50 +17,50 @@ use super::{LinkOf, Listing, MetaError, MetaStore, Page, RecordAt};
 
 const PAGE: usize = 256;
 
-/// What a check found.
+/// The result of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Records looked at.
+    /// Records examined.
     pub records: u64,
-    /// Where rows and records differ, in words.
+    /// Descriptions of the differences between rows and records.
     pub differences: Vec<String>,
 }
 
-/// What the records of a scope say is there.
+/// The content of a scope according to its records.
 #[derive(Debug)]
 struct Content {
     scope: ScopeId,
-    /// Whether what is in it is held on to.
+    /// Whether the scope's content is retained.
     kept: bool,
     project: Option<super::StoredProject>,
     tags: BTreeMap<RepositoryName, BTreeMap<Tag, Digest>>,
-    /// Manifests that something keeps; those with a version of their own with the type they were pushed under.
+    /// Pinned manifests. Those with a version of their own carry the media type they were pushed with.
     pinned: BTreeMap<(RepositoryName, Digest), Option<MediaType>>,
 }
 
-/// What all records together say is there.
+/// The expected state according to all records.
 #[derive(Debug, Default)]
 struct Expected {
     projects: BTreeMap<ProjectName, super::StoredProject>,
     repositories: BTreeMap<RepositoryName, BTreeMap<Tag, Digest>>,
     manifests: BTreeMap<(LinkOf, Digest), Option<MediaType>>,
-    /// The scopes that names mean.
+    /// The scopes that project names resolve to.
     meant: BTreeSet<ScopeId>,
 }
 
 struct Checking<'a> {
     meta: &'a dyn MetaStore,
     trust: MeshTrust,
-    /// Whether all was said in one life of this node, and no other site was ever let in.
+    /// Whether all records come from one incarnation of this node, and no other site was ever admitted.
     alone: bool,
     contents: BTreeMap<ProjectName, Vec<Content>>,
-    /// What is in force of what is governed, and of projects, whether their name means them or not.
+    /// The effective values of governed items and of projects, including projects that their name does not resolve to.
     in_force: BTreeMap<Topic, Value>,
     report: Report,
 }
 
-/// Compares every row that follows from records with the live view of all records. A manifest that is alive and not here
-/// is a difference only where this node alone ever spoke, in one life: its bytes may be elsewhere.
+/// Compares every derived row with the live view of all records. A live manifest that is absent here counts as a
+/// difference only if all records come from one incarnation of this node; otherwise its bytes may be elsewhere.
 ///
 /// # Errors
 /// [`MetaError`] when something can't be read.
@@ -91,7 +91,7 @@ fn reopens(held: &StoredRecord) -> bool {
 }
 
 impl Checking<'_> {
-    /// Reads what bears on trust.
+    /// Reads the trust records.
     async fn trust(&mut self) -> Result<(), MetaError> {
         let (mut acts, mut after, mut lives, mut others) = (Vec::new(), None, BTreeSet::new(), false);
         loop {
@@ -99,10 +99,10 @@ impl Checking<'_> {
             after = items.last().map(RecordAt::of);
             let life =
                 |held: &StoredRecord| held.record.body().map(|body| (held.record.author(), body.position.incarnation));
-            // What let this node in does not make it one of several.
+            // The grants that admitted this node do not count as records of other sites.
             let membership = self.meta.membership();
             let own = |held: &StoredRecord| membership.chain.iter().any(|known| known.record.id() == held.record.id());
-            // What a project had may have gone before it was opened again.
+            // A project's content may have been removed before it was reopened.
             others |= items.iter().any(reopens);
             lives.extend(items.iter().filter(|held| !own(held)).map(life));
             let is_act =
@@ -139,7 +139,7 @@ impl Checking<'_> {
         }
     }
 
-    /// Judges and views what was said in a scope, and holds the heads that are kept against it.
+    /// Evaluates the records of a scope, and compares the stored heads with the result.
     async fn scope(&mut self, records: &RecordSet) -> Result<(), MetaError> {
         let view = View::from_scratch(*self.trust.mesh(), records, &self.trust);
         let topics: BTreeSet<Topic> = records.iter().filter_map(|held| Topic::of(&held.record)).collect();
@@ -163,7 +163,7 @@ impl Checking<'_> {
         Ok(())
     }
 
-    /// Joins the scopes under each name: it means the open one that was made first.
+    /// Merges the scopes of each name. A name resolves to its oldest open scope.
     fn expected(&mut self) -> Expected {
         let mut expected = Expected::default();
         for (name, scopes) in std::mem::take(&mut self.contents) {
@@ -206,7 +206,7 @@ impl Checking<'_> {
         Ok(())
     }
 
-    /// Entries are what is in force, each told at the number of its last change.
+    /// Checks that entries match the effective values, each listed at the number of its last change.
     async fn entries(&mut self, meant: &BTreeSet<ScopeId>) -> Result<(), MetaError> {
         let mut found = BTreeMap::new();
         let mut after = 0;
@@ -251,7 +251,7 @@ impl Checking<'_> {
         while let Some(listing) = self.meta.tags(repository, page).await? {
             for tag in &listing.items {
                 let named = self.meta.manifest(repository, &Reference::Tag(tag.clone())).await?;
-                // A tag may name what is not here.
+                // A tag may point to a manifest that is absent here.
                 served &= match named {
                     Some(manifest) => Some(&manifest.digest) == expected.get(tag),
                     None => !self.alone,
@@ -276,7 +276,7 @@ impl Checking<'_> {
             let (repository, is_held) = (&at.repository, self.meta.holds_manifest(at, digest).await?);
             count += u64::from(is_held);
             if !expected.meant.contains(&at.project) {
-                // It may stand in the one that has the name as well; then its own turn comes.
+                // The manifest may also be in the project that holds the name, and is then checked there.
                 let of_other = expected.meant.iter().any(|project| {
                     let other = LinkOf { project: *project, ..at.clone() };
                     expected.manifests.contains_key(&(other, *digest))
@@ -310,7 +310,7 @@ impl Checking<'_> {
 }
 
 impl Checking<'_> {
-    /// What each project uses is what is published in it.
+    /// Checks that each project's usage equals the size of its published content.
     async fn usage(&mut self, published: BTreeMap<ProjectName, BTreeMap<Digest, u64>>) -> Result<(), MetaError> {
         for (project, digests) in published {
             let (found, sum) = (self.meta.project_bytes(&project).await?, digests.values().sum::<u64>());
@@ -343,7 +343,7 @@ impl Content {
         for repository in view.repositories(&scope) {
             for (digest, alive) in view.pinned(records, &scope, &repository) {
                 let topic = Topic::manifest(scope, &repository, &digest);
-                // What lives through others alone may have been named after its bytes had gone.
+                // A manifest kept alive only by others may have been referenced after its bytes were removed.
                 let described = match alive.described.filter(|_| alive.own).and_then(|id| read(&topic, &id)) {
                     Some(Value::Pushed(pushed)) => Some(pushed.media_type),
                     _ => None,

@@ -1,4 +1,4 @@
-//! Deleted projects: how they are listed, and the records that restore or discard one. Owns no state.
+//! Deleted projects: their listing, and the records that restore or discard one.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ pub struct ClosedProject {
     pub name: ProjectName,
     /// Its scope.
     pub scope: ScopeId,
-    /// The deletes that nobody has undone.
+    /// The deletes that have not been undone.
     pub closings: Vec<RecordId>,
     /// Whether its content differs from what each deleting site had seen.
     pub unseen: bool,
@@ -34,8 +34,8 @@ impl ClosedProject {
     }
 }
 
-/// The versions that carry out a write about a deleted project; `None` if there is no such project, or if the name of
-/// one that is to be restored is taken.
+/// Returns the versions that apply a write to a deleted project. Returns `None` if there is no such project, or if the
+/// name of a project to restore is taken.
 pub(super) fn versions_for<K: ViewStore>(
     view: &View<K>,
     records: &impl RecordLookup,

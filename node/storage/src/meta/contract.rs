@@ -1,7 +1,7 @@
-//! What every metadata engine promises, as checks: one test for each promise and engine, and random histories that two
-//! engines have to tell alike.
+//! The contract suite for metadata engines: one test per guarantee and engine, and random histories on which both
+//! engines must agree.
 //!
-//! The promises stand at [`super::MetaStore`].
+//! The guarantees are documented at [`super::MetaStore`].
 
 mod absent;
 mod blobs;
@@ -54,7 +54,7 @@ checks! {
     counts_follow
 }
 
-/// An engine, and short words for the intents.
+/// An engine under test, with shorthands for the intents.
 pub(super) struct Site {
     pub(super) meta: Arc<dyn MetaStore>,
 }
@@ -87,7 +87,7 @@ pub(super) fn page(after: &str, limit: usize) -> Page {
     Page { after: Some(after.into()), limit }
 }
 
-/// A blob of the tests: its name is its content.
+/// Returns the digest of a test blob whose content is its name.
 pub(super) fn blob(name: &str) -> Digest {
     Digest::sha256(name.as_bytes())
 }
@@ -96,7 +96,7 @@ pub(super) fn needed(name: &str) -> Needed {
     Needed { digest: blob(name), size: name.len() as u64 }
 }
 
-/// A manifest of the tests, without anything in it; pushed at 10.
+/// Returns an empty test manifest, pushed at time 10.
 pub(crate) fn manifest(repo: &str, name: &str) -> PublishManifest {
     let bytes = Bytes::copy_from_slice(name.as_bytes());
     PublishManifest {
@@ -122,7 +122,7 @@ pub(crate) fn manifest(repo: &str, name: &str) -> PublishManifest {
     }
 }
 
-/// A manifest that can be read, with the blobs `config` and `layer`.
+/// Returns a valid manifest with the blobs `config` and `layer`.
 pub(crate) fn image(repo: &str) -> PublishManifest {
     let descriptor = |kind: &str, name: &str| {
         let digest = blob(name);
@@ -137,7 +137,7 @@ pub(crate) fn image(repo: &str) -> PublishManifest {
 }
 
 impl Site {
-    /// The engine that forgets.
+    /// The in-memory engine.
     pub(super) fn memory() -> Self {
         Self { meta: Arc::new(MemoryMeta::default()) }
     }
@@ -147,7 +147,7 @@ impl Site {
         Self { meta: Arc::new(Self::redb_engine()) }
     }
 
-    /// The engine itself, for checks of what it keeps.
+    /// The concrete embedded engine, for checks of its tables.
     pub(super) fn redb_engine() -> RedbMeta {
         let meta = RedbMeta::open(OpenRedb {
             fs: Arc::new(MemoryDisk::default()),

@@ -1,4 +1,4 @@
-//! What an engine of the metadata does: one trait, of which each method is one transaction or one look. Owns no state.
+//! The metadata engine trait. Each method is one transaction or one read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,23 +20,23 @@ use super::{
 };
 use crate::sealed::Sealer;
 
-/// The contract of a metadata engine. See the module for durability, reads and time.
+/// The contract of a metadata engine. The module documents durability, reads and time.
 ///
-/// Who asks by the name of a project or a repository is told of the project that has the name, and of no other: what is held
-/// for one that was deleted, is contested or counts for nothing is neither shown nor counted, served, linked nor changed.
+/// A lookup by project or repository name sees only the project that currently has the name. Content retained for a
+/// deleted, contested or void project is not listed, counted, served, linked or changed.
 pub trait MetaStore:
     std::fmt::Debug + super::RemoteManifests + super::holds::HoldStore + Send + Sync + 'static
 {
-    /// A small value kept with the metadata under a name of this node's choosing (format version, password verifier).
+    /// Reads a small local value stored with the metadata (format version, password verifier).
     fn setting(&self, name: &'static str) -> Answer<'_, Option<Vec<u8>>>;
 
-    /// Keeps or replaces such a value.
+    /// Stores or replaces a setting.
     fn put_setting(&self, name: &'static str, value: Vec<u8>) -> Answer<'_, ()>;
 
     /// A project.
     fn project<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, Option<StoredProject>>;
 
-    /// Makes a project; `false` when one of that name is there, which then stays as it is.
+    /// Creates a project. Returns `false`, and changes nothing, if the name exists.
     fn create_project(&self, project: StoredProject, act: Act) -> Answer<'_, bool>;
 
     /// Projects by name.
@@ -46,7 +46,8 @@ pub trait MetaStore:
     /// manifest of it, each digest once. What was uploaded and never published does not count.
     fn project_bytes<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, u64>;
 
-    /// What manifests and blobs of these sizes would add to [`ProjectTotals::bytes`] if the project published them.
+    /// Returns the bytes that manifests and blobs of these sizes would add to [`ProjectTotals::bytes`] if the project
+    /// published them.
     fn added_bytes<'a>(&'a self, name: &'a ProjectName, sizes: &'a BTreeMap<Digest, u64>) -> Answer<'a, u64>;
 
     /// The manifest a reference names in a repository.
@@ -56,13 +57,14 @@ pub trait MetaStore:
         reference: &'a Reference,
     ) -> Answer<'a, Option<StoredManifest>>;
 
-    /// The blobs a manifest of a repository pins, here or not, ascending; none when the repository does not hold it.
+    /// Returns the blobs that a manifest pins, present or not, in ascending order. Empty if the repository does not
+    /// hold the manifest.
     fn pinned_blobs<'a>(&'a self, repository: &'a RepositoryName, manifest: &'a Digest) -> Answer<'a, Vec<Digest>>;
 
-    /// A live manifest of a repository that names another as its child, the least of them.
+    /// Returns the live manifest with the lowest digest that has `digest` as a child.
     fn named_by<'a>(&'a self, repository: &'a RepositoryName, digest: &'a Digest) -> Answer<'a, Option<Digest>>;
 
-    /// The live manifests of a repository that name another as their child, by digest, at most `limit`.
+    /// Lists up to `limit` live manifests that have `digest` as a child, in digest order.
     fn parents_of<'a>(
         &'a self,
         repository: &'a RepositoryName,
@@ -70,33 +72,34 @@ pub trait MetaStore:
         limit: usize,
     ) -> Answer<'a, Vec<Digest>>;
 
-    /// A blob as part of a repository: `None` when the repository does not link it, whoever else may.
+    /// Returns a blob of a repository, or `None` if this repository does not link it, even if others do.
     fn blob<'a>(&'a self, repository: &'a RepositoryName, digest: &'a Digest) -> Answer<'a, Option<BlobRow>>;
 
-    /// The row of bytes this site holds, whoever links them.
+    /// Returns the row of bytes stored at this site, in any repository.
     fn held<'a>(&'a self, digest: &'a Digest) -> Answer<'a, Option<BlobRow>>;
 
-    /// Every row of bytes held, by digest, after one; for scrub and for finding orphans.
+    /// Lists the rows of all stored bytes after `after`, in digest order. Used to scrub and to find orphans.
     fn all_held(&self, after: Option<Digest>, limit: usize) -> Answer<'_, Listing<(Digest, BlobRow)>>;
 
     /// Repositories that link a blob, at most `limit`, by name.
     fn blob_repositories<'a>(&'a self, digest: &'a Digest, limit: usize) -> Answer<'a, Vec<RepositoryName>>;
 
-    /// Whether any repository of the project of a scope holds bytes, as a blob or as a manifest, whatever its name means.
+    /// Whether any repository of a scope's project holds the bytes, as a blob or a manifest, even if the project has
+    /// lost its name.
     fn is_in_project<'a>(&'a self, digest: &'a Digest, project: &'a ScopeId) -> Answer<'a, bool>;
 
     /// The scope of the project that has a name.
     fn scope<'a>(&'a self, project: &'a ProjectName) -> Answer<'a, Option<ScopeId>>;
 
-    /// Whether the bytes of a manifest are held in a repository of this very project, whatever its name means. What is held
-    /// for a project that does not have its name is shown by no other method.
+    /// Whether a manifest's bytes are stored in a repository of this exact project, even if it has lost its name. No
+    /// other method reveals the content of such a project.
     fn holds_manifest<'a>(&'a self, at: &'a LinkOf, digest: &'a Digest) -> Answer<'a, bool>;
 
     /// Tags of a repository by name; `None` when nothing was ever pushed to it.
     fn tags<'a>(&'a self, repository: &'a RepositoryName, page: Page) -> Answer<'a, Option<Listing<Tag>>>;
 
-    /// Versions of a tag, newest first, at most `limit`, from their records: every push of a tag makes one, also when
-    /// it changes nothing, and so does a delete.
+    /// Lists up to `limit` versions of a tag from their records, newest first. Every push of the tag creates one, even
+    /// if it changes nothing, and so does a delete.
     fn tag_history<'a>(
         &'a self,
         repository: &'a RepositoryName,
@@ -107,12 +110,13 @@ pub trait MetaStore:
     /// Every tag that has a history in a repository, the deleted ones too, by name.
     fn tags_ever<'a>(&'a self, repository: &'a RepositoryName, page: Page) -> Answer<'a, Listing<Tag>>;
 
-    /// Repositories to which something (a blob, a mount, a manifest) was pushed, by name. They stay when it is gone.
+    /// Lists by name the repositories to which a blob, a mount or a manifest was pushed. They remain after that content
+    /// is gone.
     fn repositories(&self, page: Page) -> Answer<'_, Listing<RepositoryName>>;
 
-    /// Manifests of a repository whose subject is `subject`, by digest (the text form orders the pages), only those of
-    /// `artifact_type` when one is given. A page ends early, with more to follow, before its annotations exceed
-    /// [`super::REFERRERS_TEXT`]; a first entry is there whatever its length.
+    /// Lists the manifests whose subject is `subject`, ordered by the text form of their digests, and filtered by
+    /// `artifact_type` if given. A page ends early, with more to follow, before its annotations exceed
+    /// [`super::REFERRERS_TEXT`]. The first entry is always included.
     fn referrers<'a>(
         &'a self,
         repository: &'a RepositoryName,
@@ -121,7 +125,7 @@ pub trait MetaStore:
         page: Page,
     ) -> Answer<'a, Listing<Referrer>>;
 
-    /// As [`MetaStore::referrers`], and nothing but their digests: what they say may be megabytes.
+    /// Like [`MetaStore::referrers`], but returns only digests, since the annotations may be megabytes.
     fn referring<'a>(
         &'a self,
         repository: &'a RepositoryName,
@@ -134,49 +138,51 @@ pub trait MetaStore:
         })
     }
 
-    /// Links durable bytes into a repository: writes the row of the bytes when it is new or quarantined (which ends the
-    /// quarantine; else it stays as it is), the link and the lease, and notes a GC candidate due when the lease ends. A
-    /// lease is only ever made longer, until a manifest of the repository names the blob: that ends it. `false`, and
-    /// nothing written, when the project is not there. Fails with [`super::MetaError::OverQuota`] past [`LinkBlob::quota`].
+    /// Links durable bytes into a repository. Writes the link, the lease and a GC candidate due when the lease ends.
+    /// Writes the blob's row only if it is new or quarantined, which ends the quarantine. A lease is only ever
+    /// extended, and ends when a manifest of the repository references the blob. Returns `false`, and writes nothing,
+    /// if the project does not exist. Fails with [`super::MetaError::OverQuota`] past [`LinkBlob::quota`].
     fn link_blob(&self, link: LinkBlob) -> Answer<'_, bool>;
 
-    /// As [`MetaStore::link_blob`] for bytes `from` links; `None`, and nothing written, when `from` does not link them
-    /// (any more), they are quarantined, either project is gone or has lost its name, or they would exceed the quota.
+    /// Like [`MetaStore::link_blob`], for a blob that `from` links. Returns `None`, and writes nothing, if `from` does
+    /// not link it, it is quarantined, either project is gone or has lost its name, or it would exceed the quota.
     fn mount_blob(&self, mount: MountBlob) -> Answer<'_, Option<BlobRow>>;
 
-    /// Writes the records that say so (one of the manifest, one of each tag), manifest, tags, referrers entry, the
-    /// project's bytes, pins on everything it names and an event for audit and peers, in one transaction. A push of a manifest that is there already writes its tags
-    /// and event all the same, and pins optional blobs that came since. The bytes of the manifest become held as those
-    /// of a linked blob do, but are no blob of the repository. Of a tag named twice the first counts. What is missing is
-    /// told before what has the wrong length, each digest once. Children stay while the manifest is alive. Refused when it
-    /// adds anything to what its project uses and that exceeds the quota; a blob that comes after the (sparse) manifest
-    /// that pins it counts from then on, and is not refused.
+    /// Publishes a manifest in one transaction: its records (one for the manifest, one per tag), the manifest, tags,
+    /// referrers entry, project usage, pins on everything it references, and an event for audit and peers.
+    ///
+    /// Pushing an existing manifest still writes its tags and event, and pins optional blobs that arrived since. The
+    /// manifest's bytes are stored like those of a linked blob, but are not a blob of the repository. Of duplicate tags
+    /// the first counts. Missing content is reported before wrong lengths, each digest once. Children stay while the
+    /// manifest is alive.
+    ///
+    /// Refused if it increases the project's usage and that exceeds the quota. A blob that arrives after the (sparse)
+    /// manifest that pins it counts from then on, and is not refused.
     fn publish_manifest(&self, publish: PublishManifest) -> Answer<'_, PublishOutcome>;
 
-    /// Manifests that are alive by their records and whose bytes are not here, by repository and digest, after one, at
-    /// most `limit`.
+    /// Lists up to `limit` live manifests whose bytes are not here, by repository and digest, after `after`.
     fn absent_manifests(
         &self,
         after: Option<(RepositoryName, Digest)>,
         limit: usize,
     ) -> Answer<'_, Listing<(RepositoryName, Digest)>>;
 
-    /// The digest a reference names, when that manifest is alive by its records and its bytes are not here.
+    /// Resolves a reference to a digest if that manifest is alive and its bytes are not here.
     fn absent_manifest<'a>(
         &'a self,
         repository: &'a RepositoryName,
         reference: &'a Reference,
     ) -> Answer<'a, Option<Digest>>;
 
-    /// Takes in the bytes of a manifest that others published: as [`MetaStore::publish_manifest`], sparse, without a record
-    /// of its own, an event, or a word on the quota, which bounds who pushes. A blob it names that is here already, in
-    /// another repository, is linked when the records of the manifest claim its content root: who says that had the bytes,
-    /// and not just their digest. `false`, and nothing written, when nothing keeps that manifest (any more).
+    /// Stores the bytes of a manifest that another site published. Like a sparse [`MetaStore::publish_manifest`], but
+    /// with no record, event or quota check, since the quota limits pushers. A referenced blob that is already here in
+    /// another repository is linked if the manifest's records claim its content root, which proves that their author
+    /// had the bytes and not just the digest. Returns `false`, and writes nothing, if the manifest is not alive.
     fn receive_manifest(&self, publish: PublishManifest) -> Answer<'_, bool>;
 
-    /// Makes a manifest that another project of the same name holds here, with the blobs it needs there, part of the one that
-    /// has the name, whose records keep it. That everybody who sees it there may see it is the caller's to know. `false`, and
-    /// nothing written, when it is not there or nothing keeps it.
+    /// Adds a manifest stored for another project of the same name, with its blobs there, to the project that has the
+    /// name and whose records keep it alive. The caller must ensure that all readers of that project may see it.
+    /// Returns `false`, and writes nothing, if the manifest is not stored or not alive.
     fn bring_over(&self, bring: BringOver) -> Answer<'_, bool>;
 
     /// A manifest of a repository that needs a blob, whether the blob is here or not.
@@ -186,7 +192,7 @@ pub trait MetaStore:
     fn pins_of<'a>(&'a self, repository: &'a RepositoryName, blob: &'a Digest, limit: usize)
     -> Answer<'a, Vec<Digest>>;
 
-    /// Removes a tag. What nothing else keeps goes as by [`MetaStore::delete_manifest`].
+    /// Deletes a tag. Content that is then no longer alive is removed as by [`MetaStore::delete_manifest`].
     fn delete_tag<'a>(
         &'a self,
         repository: &'a RepositoryName,
@@ -195,12 +201,13 @@ pub trait MetaStore:
         act: Act,
     ) -> Answer<'a, DeletedTag>;
 
-    /// Deletes a manifest and the tags that name it. It goes at once, unless a live manifest of the repository names it:
-    /// then it goes with the last of these, and is served until then. With it go its referrers entry and its pins; what
-    /// it named, and its own bytes when no repository holds them any more, become GC candidates due at `due`, and are
-    /// kept until then, whatever older candidates say: a pusher who was told shortly before that a blob exists relies
-    /// on `due` lying far enough ahead. A blob that another manifest of the repository pins stays pinned and is no
-    /// candidate.
+    /// Deletes a manifest and its tags. It is removed at once, unless live manifests of the repository reference it:
+    /// then it is served until the last of them is removed.
+    ///
+    /// Its referrers entry and its pins are removed with it. The content it referenced, and its own bytes if no
+    /// repository holds them any more, become GC candidates due at `due`. They are retained until then regardless of
+    /// older candidates, because a pusher who just saw that a blob exists relies on `due` being far enough ahead. A
+    /// blob that another manifest of the repository pins stays pinned and is not a candidate.
     fn delete_manifest<'a>(
         &'a self,
         repository: &'a RepositoryName,
@@ -209,9 +216,9 @@ pub trait MetaStore:
         act: Act,
     ) -> Answer<'a, DeletedManifest>;
 
-    /// Manifests of a repository that nobody would miss: no tag names them, by no head, and no live manifest does, and they
-    /// speak about none that is alive. By digest, after one, at most `limit`, with when each was last pushed. Goes through
-    /// the manifests of the repository.
+    /// Lists unreferenced manifests: no head of any tag and no live manifest references them, and they have no live
+    /// subject. Returns up to `limit` after `after`, in digest order, each with its last push time. Scans the
+    /// repository's manifests.
     fn untagged<'a>(
         &'a self,
         repository: &'a RepositoryName,
@@ -219,8 +226,9 @@ pub trait MetaStore:
         limit: usize,
     ) -> Answer<'a, Listing<(Digest, Timestamp)>>;
 
-    /// As [`MetaStore::delete_manifest`], if [`MetaStore::untagged`] would still tell of it and it was not pushed after
-    /// `pushed`; whether it did. A push that names it comes before and keeps it, or after and is told that it is missing.
+    /// Deletes a manifest as [`MetaStore::delete_manifest`] does, if [`MetaStore::untagged`] would still list it and it
+    /// was not pushed after `pushed`. Returns whether it did. A concurrent push that references it either comes first
+    /// and keeps it, or comes later and finds it missing.
     fn delete_untagged<'a>(
         &'a self,
         repository: &'a RepositoryName,
@@ -230,14 +238,14 @@ pub trait MetaStore:
         act: Act,
     ) -> Answer<'a, bool>;
 
-    /// Deletes images as [`MetaStore::delete_manifest`] does, in one transaction, each with the platform manifests that nothing
-    /// else names and with what is attached to them. An image stays whole if its tags have changed, one of them is immutable
-    /// or in conflict, an index names it, or it was pushed or pulled after the run began. A platform manifest stays if it was
-    /// pushed after its index. Returns all deleted manifests.
+    /// Deletes images as [`MetaStore::delete_manifest`] does, in one transaction, each with its attachments and the
+    /// platform manifests that nothing else references. An image stays whole if its tags have changed, one of them is
+    /// immutable or in conflict, an index references it, or it was pushed or pulled after the run began. A platform
+    /// manifest stays if it was pushed after its index. Returns all deleted manifests.
     fn expire_images(&self, expire: ExpireImages) -> Answer<'_, Vec<Digest>>;
 
-    /// Removes a blob from a repository unless a live manifest of it needs it; bytes that nobody holds any more become
-    /// a GC candidate due at `due`.
+    /// Removes a blob from a repository unless a live manifest there needs it. Bytes that no repository holds any more
+    /// become a GC candidate due at `due`.
     fn unlink_blob<'a>(
         &'a self,
         repository: &'a RepositoryName,
@@ -246,10 +254,10 @@ pub trait MetaStore:
         act: Act,
     ) -> Answer<'a, UnlinkedBlob>;
 
-    /// A blob as a pusher sees it, who will rely on it: as [`MetaStore::blob`], and the link stays at least until
-    /// `until`. A pinned blob needs nothing written (deleting what pins it leaves it until `due`); one that nothing
-    /// pins, and whose lease ends before `until`, gets a lease to `extend` in a synced transaction. A quarantined one is
-    /// shown as it is, without a lease.
+    /// Looks up a blob for a pusher who will rely on it: like [`MetaStore::blob`], but the link lasts at least until
+    /// `until`. A pinned blob needs no write, since deleting its manifest retains it until `due`. An unpinned blob
+    /// whose lease ends before `until` gets a lease to `extend`, in a synced transaction. A quarantined blob is
+    /// returned as it is, without a lease.
     fn hold_blob<'a>(
         &'a self,
         repository: &'a RepositoryName,
@@ -258,24 +266,24 @@ pub trait MetaStore:
         extend: Timestamp,
     ) -> Answer<'a, Option<BlobRow>>;
 
-    /// GC candidates that are due at `now`, in their order (due, digest, repository), after one, at most `limit`.
+    /// Lists up to `limit` GC candidates due at `now`, after `after`, ordered by due time, digest and repository.
     /// Changes nothing.
     fn candidates(&self, now: Timestamp, after: Option<Candidate>, limit: usize) -> Answer<'_, Vec<Candidate>>;
 
-    /// What [`MetaStore::collect`] would answer. Changes nothing.
+    /// Returns the result that [`MetaStore::collect`] would have. Changes nothing.
     fn judge<'a>(&'a self, candidate: &'a Candidate, now: Timestamp) -> Answer<'a, Verdict>;
 
-    /// Judges a candidate and carries the verdict out, in one transaction. A candidate is a hint, also one that is not
-    /// (any more) noted: links, pins, holders and leases decide. After [`Verdict::Free`] the row is gone and the caller
-    /// removes the bytes; it holds the digest's lock meanwhile.
+    /// Evaluates a candidate and applies the result, in one transaction. A candidate is only a hint and need not be
+    /// stored: links, pins, holders and leases decide. After [`Verdict::Free`] the row is gone and the caller removes
+    /// the bytes, holding the digest's lock throughout.
     fn collect<'a>(&'a self, candidate: &'a Candidate, now: Timestamp) -> Answer<'a, Verdict>;
 
-    /// Ends the time for which a delete left bytes here, where it lasts until exactly then; whether it did. Leases stay: a
-    /// push, a mount and [`MetaStore::hold_blob`] give them. The caller knows that nobody relies on what was said of these
-    /// bytes while something named them.
+    /// Ends the grace period that a delete gave these bytes, if it lasts exactly until `until`. Returns whether it did.
+    /// Leases from a push, a mount or [`MetaStore::hold_blob`] remain. The caller must ensure that no client still
+    /// relies on a response about these bytes from when they were referenced.
     fn end_keep<'a>(&'a self, digest: &'a Digest, until: Timestamp) -> Answer<'a, bool>;
 
-    /// What no manifest needs and a lease still holds, by the first `limit` candidates.
+    /// Sums up the unreferenced content that is still leased, over the first `limit` candidates.
     fn waiting(&self, now: Timestamp, limit: usize) -> Answer<'_, Waiting>;
 
     /// Marks bytes as damaged: see [`BlobRow::quarantined`]. Nothing happens when they are not held, or marked already.
@@ -284,37 +292,37 @@ pub trait MetaStore:
     /// The oldest events not yet acknowledged, at most `limit`.
     fn outbox(&self, limit: usize) -> Answer<'_, Vec<Event>>;
 
-    /// The next event gets a position no lower than `at_least`: after a rebuild from an older copy, the audit log holds
-    /// events this store does not know, and takes none of their positions again. Never lowers it.
+    /// Raises the next event position to at least `at_least`, and never lowers it. After a rebuild from an older copy,
+    /// the audit log holds events that this store does not know, and their positions must not be reused.
     fn raise_events(&self, at_least: u64) -> Answer<'_, ()>;
 
-    /// Forgets events up to and including `seq`: they are durable elsewhere.
+    /// Drops events up to and including `seq`, which are durable elsewhere.
     fn acknowledge(&self, seq: u64) -> Answer<'_, ()>;
 
-    /// What is in force about who may do what: every topic whose entry changed after `after`, once, in the order of
-    /// their last changes, at most `limit`. After 0: all there ever was.
+    /// Lists up to `limit` entries of governed state that changed after change `after`, each topic once, in the order
+    /// of their last changes. With 0, lists all topics that ever had an entry.
     fn entries(&self, after: u64, limit: usize) -> Answer<'_, Vec<TopicEntry>>;
 
-    /// Changes what is in force, when nothing changed since its author looked.
+    /// Applies an amendment, if no entry changed since its author read them.
     fn amend(&self, amend: Amendment) -> Answer<'_, AmendOutcome>;
 
-    /// What an [`Amendment`] kept for this node alone under a name.
+    /// Reads a local value that an [`Amendment`] stored for this node only.
     fn local(&self, name: String) -> Answer<'_, Option<Vec<u8>>>;
 
     /// Stores local values in one transaction, without a record. `None` removes a value.
     fn put_locals(&self, values: Vec<(String, Option<Vec<u8>>)>) -> Answer<'_, ()>;
 
-    /// All of these whose names begin so: what follows that, and the values.
+    /// Lists the local values whose names start with `beginning`, as the rest of the name and the value.
     fn locals(&self, beginning: String) -> Answer<'_, Vec<(String, Vec<u8>)>>;
 
-    /// Takes in records that others signed, whose signatures the caller has checked, with the values that are here. Those
-    /// of authors who never had a grant are left out, and told. What nothing keeps any more by them goes as by
-    /// [`MetaStore::delete_manifest`]. Again is no harm, and may bring a value that was missing.
+    /// Ingests records from other sites, with any available values. The caller must have verified their signatures.
+    /// Records of authors who never had a grant are skipped and reported. Content that is then no longer alive is
+    /// removed as by [`MetaStore::delete_manifest`]. Idempotent, and a repeat may supply a missing value.
     fn take_in(&self, heard: Vec<StoredRecord>, due: Timestamp) -> Answer<'_, Taken>;
 
-    /// Says something about trust as this node: a record that follows all heads of its topic, weighed at once; without a value
-    /// it ends what they say. What is not kept any more by it goes as by [`MetaStore::delete_manifest`]. With an event, if there is
-    /// anything to tell.
+    /// Writes a trust record as this node and evaluates it at once. It follows all heads of its topic, and without a
+    /// value it ends them. Content that is then no longer alive is removed as by [`MetaStore::delete_manifest`]. Emits
+    /// the event `tell`, if given.
     fn testify(
         &self,
         topic: Topic,
@@ -324,8 +332,8 @@ pub trait MetaStore:
         tell: Option<EventDetail>,
     ) -> Answer<'_, RecordId>;
 
-    /// The same, but following these versions alone: what others said meanwhile stands beside it. `None`, and nothing is said,
-    /// when the first of them is no head any more.
+    /// Like `testify`, but follows only the versions in `prev`, so other sites' concurrent versions remain heads.
+    /// Returns `None`, and writes nothing, if the first of them is no longer a head.
     fn restate(
         &self,
         topic: Topic,
@@ -335,21 +343,23 @@ pub trait MetaStore:
         act: Act,
     ) -> Answer<'_, Option<RecordId>>;
 
-    /// The clock of this machine was ahead and is right now: whether what is written would be dated after it. From now on it is
-    /// not: a new life of this node's counter begins.
+    /// Handles a clock that was ahead and is now correct. Returns whether new records would have been dated after it.
+    /// If so, a new incarnation begins, which uses the corrected time.
     fn set_back(&self, now: Timestamp) -> Answer<'_, bool>;
 
-    /// Topics with more than one head that is no delete, at most `limit`. Goes through all topics. What sites saw of an
-    /// upstream's tag is no contradiction: the latest counts.
+    /// Lists up to `limit` topics with more than one head that is not a delete. Scans all topics. Observations of an
+    /// upstream's tag never conflict: the latest wins.
     fn conflicts(&self, limit: usize) -> Answer<'_, Vec<Conflict>>;
 
-    /// Lets a tag name what a person chose, by a record that covers all heads; with the row and an event.
+    /// Points a tag at the digest that a user chose, with a record that follows all heads. Also writes the row and an
+    /// event.
     fn decide_tag(&self, decide: DecideTag) -> Answer<'_, DecideTagOutcome>;
 
-    /// Settles a conflict about anything but a tag: one of its heads is said again, over all of them; with an event.
+    /// Resolves a conflict on anything but a tag, by repeating one head in a record that follows all of them. Emits an
+    /// event.
     fn choose_head(&self, choose: ChooseHead) -> Answer<'_, ChooseHeadOutcome>;
 
-    /// The media type under which a manifest was last pushed that is deleted now; `None`: it is not deleted.
+    /// Returns the media type with which a deleted manifest was last pushed, or `None` if it is not deleted.
     fn deleted_manifest<'a>(
         &'a self,
         repository: &'a RepositoryName,
@@ -359,55 +369,57 @@ pub trait MetaStore:
     /// The mesh this node is in.
     fn membership(&self) -> Arc<MeshMembership>;
 
-    /// From now on this node writes by another grant of its own, which is kept here and counts.
+    /// Switches to another of this node's grants, which must be stored here and valid.
     fn adopt(&self, membership: MeshMembership);
 
-    /// Who signs what is said here.
+    /// The key that signs this node's records.
     fn author(&self) -> NodeKey;
 
-    /// Signs a statement with this node's key. The context keeps one kind of statement from passing for another.
+    /// Signs a statement with this node's key. `context` provides domain separation between kinds of statements.
     fn sign(&self, context: &'static str, statement: &[u8]) -> protocol::identity::Signature;
 
-    /// What seals the secrets this node has to know again.
+    /// The sealer for secrets that this node must read again.
     fn sealer(&self) -> Sealer;
 
-    /// Who may say what, by the acts of trust that are committed.
+    /// The trust state according to the committed trust records.
     fn trust(&self) -> Arc<MeshTrust>;
 
-    /// Goes on with each commit that changed something, and after [`MetaStore::adopt`], which changes what this node may do.
+    /// A counter that advances with each commit that changed something, and after [`MetaStore::adopt`], which changes
+    /// this node's rights.
     fn commits(&self) -> watch::Receiver<u64>;
 
-    /// Records in the order in which they came to be kept here, after a place in it (0: from the first), at most `limit`,
-    /// and the place of the last of them; the place that was given when there are none. A record is told of once, also
-    /// when its value comes later.
+    /// Lists up to `limit` records in arrival order after the cursor `after` (0 for the start). Also returns the cursor
+    /// of the last one, or `after` if there are none. Each record is listed once, even if its value arrives later.
     fn kept(&self, after: u64, limit: usize) -> Answer<'_, (Vec<StoredRecord>, u64)>;
 
-    /// Records by name, in this order; those that are not here are left out.
+    /// Returns records by id, in the given order. Skips those that are not stored.
     fn held_records(&self, ids: Vec<RecordId>) -> Answer<'_, Vec<StoredRecord>>;
 
     /// Every scope that is bound to a project's name, with the name; open, closed or void.
     fn scopes(&self) -> Answer<'_, Vec<(ProjectName, ScopeId)>>;
 
-    /// Every record here, in the order of [`RecordAt`], after one.
+    /// Lists the stored records after `after`, in the order of [`RecordAt`].
     fn records(&self, after: Option<RecordAt>, limit: usize) -> Answer<'_, Listing<StoredRecord>>;
 
-    /// The heads of a topic, the live one first, deletes last; none when nothing was said of it.
+    /// Returns the heads of a topic, the live one first and deletes last. Empty if the topic has no records.
     fn heads<'a>(&'a self, topic: &'a Topic) -> Answer<'a, Vec<StoredRecord>>;
 
     /// A repository.
     fn repository<'a>(&'a self, name: &'a RepositoryName) -> Answer<'a, Option<RepositoryView>>;
 
-    /// The repository that has a number.
+    /// Looks up a repository by its numeric id.
     fn repository_by_id(&self, id: u32) -> Answer<'_, Option<RepositoryView>>;
 
-    /// Says of a repository what people say of it, with an event; `false` when it is not there.
+    /// Sets a repository's description and emits an event. Returns `false` if it does not exist.
     fn describe_repository<'a>(&'a self, name: &'a RepositoryName, description: String, act: Act) -> Answer<'a, bool>;
 
-    /// Deletes all tags and manifests of a repository by their records, as [`MetaStore::delete_manifest`] does, and
-    /// forgets it with what people said of it; with one event. Links stay until their leases end. It is not forgotten
-    /// when something in it stays: what another project of the same name holds, what was pushed meanwhile. A step of it:
-    /// what follows the first of the pair, at most so many tags and manifests as the second says, in one transaction.
-    /// The first step has the event, of the repository as it is then. See [`super::delete_in_steps`].
+    /// Performs one step of deleting a repository, in one transaction. `step` is the cursor and the maximum number of
+    /// tags and manifests. See [`super::delete_in_steps`].
+    ///
+    /// The steps delete all tags and manifests by records, as [`MetaStore::delete_manifest`] does, and then remove the
+    /// repository and its description. Links stay until their leases end. The repository stays if content remains in
+    /// it: held by another project of the same name, or pushed meanwhile. The first step emits the only event, which
+    /// describes the repository at that time.
     fn delete_repository<'a>(
         &'a self,
         name: &'a RepositoryName,
@@ -416,7 +428,8 @@ pub trait MetaStore:
         act: Act,
     ) -> Answer<'a, DeletedRepository>;
 
-    /// Repositories, of one project or of all. Costs what is left out and what is shown, not the total.
+    /// Lists the repositories of one project or of all. Cost is proportional to offset plus page size, not to the
+    /// total.
     fn shown_repositories<'a>(
         &'a self,
         project: Option<&'a ProjectName>,
@@ -424,11 +437,12 @@ pub trait MetaStore:
         slice: ListingRange,
     ) -> Answer<'a, CountedPage<RepositoryView>>;
 
-    /// Repositories looked for. Goes through all names of the projects looked in; reads the rows of what is shown, and of
-    /// all that is found when they are ordered by [`super::RepositoryKey::Updated`].
+    /// Searches repositories. Scans all names in the searched projects, and reads the rows of the page, or of all
+    /// matches if they are ordered by [`super::RepositoryKey::Updated`].
     fn find_repositories(&self, find: FindRepositories) -> Answer<'_, CountedPage<RepositoryView>>;
 
-    /// The artifacts of a repository; `None` when it is not there. Costs what is left out and what is shown.
+    /// Lists the artifacts of a repository, or returns `None` if it does not exist. Cost is proportional to offset plus
+    /// page size.
     fn artifacts<'a>(
         &'a self,
         repository: &'a RepositoryName,
@@ -451,17 +465,18 @@ pub trait MetaStore:
         limit: usize,
     ) -> Answer<'a, Vec<TagView>>;
 
-    /// The tags of a repository by name; `None` when it is not there. Costs what is left out and what is shown.
+    /// Lists the tags of a repository by name, or returns `None` if it does not exist. Cost is proportional to offset
+    /// plus page size.
     fn shown_tags<'a>(
         &'a self,
         repository: &'a RepositoryName,
         slice: ListingRange,
     ) -> Answer<'a, Option<CountedPage<TagView>>>;
 
-    /// What a project has, in figures. Costs no scan.
+    /// Returns a project's totals, without a scan.
     fn project_totals<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, ProjectTotals>;
 
-    /// Adds pulls that were seen; those of what is gone are left out. A time is only ever raised.
+    /// Records pulls, skipping those of deleted content. Pull times never decrease.
     fn note_pulls(&self, pulls: Vec<ManifestPulls>) -> Answer<'_, ()>;
 
     /// Counts for status and metrics. Costs no scan.

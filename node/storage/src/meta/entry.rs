@@ -1,8 +1,9 @@
-//! Entries: what is in force about who may do what, as the records say. Owns no state; the engines keep them.
+//! Entries: the effective governed state, derived from records and stored by the engines.
 //!
-//! An engine keeps one entry for each topic of a governed kind, and one for each project that its name means. It
-//! numbers every change of one, so that whoever holds all of them in memory asks for what came since. An [`Amendment`]
-//! is decided on what was read at some number and done only if that is still the last: it needs no lock over both.
+//! An engine keeps one entry for each topic of a governed kind, and one for each project that its name resolves to.
+//! Every change is numbered, so a reader that caches all entries can fetch only newer changes. An [`Amendment`] is
+//! based on a change number and applies only if that is still the latest, so no lock has to span the read and the
+//! write.
 
 use protocol::ProjectName;
 use protocol::Timestamp;
@@ -12,65 +13,65 @@ use protocol::view::Topic;
 
 use super::{Act, EventDetail};
 
-/// What is in force of a topic, as of its last change.
+/// The effective value of a topic, as of its last change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicEntry {
-    /// The number of the change: 1 or more, one more than that of the change before, whatever it was about.
+    /// The change number. Starts at 1 and increments with each change to any topic.
     pub at: u64,
-    /// What it is about. A project's is [`Topic::project`] of the scope that its name means.
+    /// The topic. For a project, [`Topic::project`] of the scope that its name resolves to.
     pub topic: Topic,
-    /// What is in force; `None`: nothing any more.
+    /// The effective value. `None` if there is none any more.
     pub value: Option<Value>,
 }
 
 /// One write of an [`Amendment`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// Says this of a topic.
+    /// Writes a value for a topic.
     Put(Topic, Vec<u8>),
     /// Deletes a topic.
     Delete(Topic),
     /// Closes the project of this name, and with it everything in it.
     Close {
-        /// Which.
+        /// The project's name.
         project: ProjectName,
-        /// Also when it has repositories.
+        /// Whether to close it even if it has repositories.
         full: bool,
     },
-    /// Opens again the project of this name that was closed last.
+    /// Reopens the most recently closed project of this name.
     Reopen(ProjectName),
-    /// Opens this closed project again.
+    /// Reopens this closed project.
     ReopenScope(ScopeId),
     /// Closes a closed project once more, with the pushes that its delete had not seen.
     Discard(ScopeId),
 }
 
-/// Intent: change what is in force, all or nothing.
+/// Intent: change the governed state atomically.
 #[derive(Clone, Debug)]
 pub struct Amendment {
     /// The number of the last change its author knew of.
     pub at: u64,
-    /// What is said.
+    /// The writes to apply.
     pub writes: Vec<Write>,
-    /// What this node keeps for itself, by name, in the same transaction: how passwords are checked, the last id given
-    /// out. `None` removes.
+    /// Local values to store by name in the same transaction, such as password verifiers and the last allocated id.
+    /// `None` removes a value.
     pub local: Vec<(String, Option<Vec<u8>>)>,
-    /// What is told of it.
+    /// The events to emit.
     pub tell: Vec<EventDetail>,
     /// As in [`super::PublishManifest`].
     pub due: Timestamp,
-    /// Who and when.
+    /// The actor and time.
     pub act: Act,
 }
 
-/// What came of an [`Amendment`].
+/// The outcome of an [`Amendment`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AmendOutcome {
     /// Done.
     Done,
     /// Something changed since; read again and decide again. Nothing was written.
     Stale,
-    /// The project has so many repositories. Nothing was written.
+    /// The project still has this many repositories. Nothing was written.
     Full(u64),
     /// No such project is open, or was ever closed. Nothing was written.
     Unknown,
@@ -90,7 +91,7 @@ pub fn is_governed(kind: RecordKind) -> bool {
         && !matches!(Value::read(kind, &[]), Ok(Value::Opaque(_)))
 }
 
-/// The key of an entry: the order of kinds, scopes and keys.
+/// Encodes the key of an entry, which sorts by kind, scope and key.
 #[must_use]
 pub(super) fn key(topic: &Topic) -> Vec<u8> {
     [&topic.kind.0.to_be_bytes()[..], &topic.scope.0, topic.key.as_bytes()].concat()

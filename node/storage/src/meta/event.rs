@@ -1,4 +1,4 @@
-//! Events: what happened, in the order of its commit. Owns no state; the engines keep them in their outbox.
+//! Store events, in commit order. The engines keep them in their outbox.
 
 use protocol::record::{RecordKind, ScopeId};
 use protocol::{Digest, ProjectName, RepositoryName, Tag};
@@ -6,16 +6,16 @@ use serde::{Deserialize, Serialize};
 
 use super::Act;
 
-/// Something that happened, in the order of its commit, waiting to be written to the audit log and told to others.
+/// A committed change, waiting to be written to the audit log and published.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     /// Position: 1 or more; grows by one with each event, never reused.
     pub seq: u64,
-    /// Who, when, under which request.
+    /// The actor, time and request id.
     pub act: Act,
-    /// What.
+    /// The details.
     pub what: EventDetail,
-    /// The scope of its project then: one made again under the name has another. `None`: of no project.
+    /// The scope of its project at the time; a recreated project has a different one. `None` if it has no project.
     pub scope: Option<ScopeId>,
 }
 
@@ -39,91 +39,91 @@ impl EventDetail {
     }
 }
 
-/// What an [`Event`] tells.
+/// The details of an [`Event`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventDetail {
-    /// A project was made.
+    /// A project was created.
     ProjectCreated {
         /// Its name.
         project: ProjectName,
         /// Whether anyone may pull.
         public: bool,
     },
-    /// A manifest was pushed, also one that was there already.
+    /// A manifest was pushed, possibly one that already existed.
     ManifestPushed {
-        /// Where.
+        /// The repository.
         repository: RepositoryName,
-        /// What.
+        /// The manifest's digest.
         digest: Digest,
-        /// Tags that name it since.
+        /// The tags that now point to it.
         tags: Vec<Tag>,
     },
     /// A tag was removed.
     TagDeleted {
-        /// Where.
+        /// The repository.
         repository: RepositoryName,
-        /// Which.
+        /// The tag.
         tag: Tag,
-        /// What it named.
+        /// The digest that it pointed to.
         digest: Digest,
     },
     /// A manifest was removed, with the tags that named it.
     ManifestDeleted {
-        /// Where.
+        /// The repository.
         repository: RepositoryName,
-        /// What.
+        /// The manifest's digest.
         digest: Digest,
         /// The tags.
         tags: Vec<Tag>,
     },
-    /// A blob link was removed by a person.
+    /// A user removed a blob link.
     BlobUnlinked {
-        /// Where.
+        /// The repository.
         repository: RepositoryName,
-        /// What.
+        /// The blob's digest.
         digest: Digest,
     },
     /// A scrub found damaged bytes.
     BlobQuarantined {
-        /// What.
+        /// The blob's digest.
         digest: Digest,
     },
-    /// A person settled what a tag names: a conflict, or a delete undone.
+    /// A user resolved a tag conflict, or restored a deleted tag.
     TagDecided {
-        /// Where.
+        /// The repository.
         repository: RepositoryName,
-        /// Which.
+        /// The tag.
         tag: Tag,
-        /// What it names since.
+        /// The digest that it now points to.
         digest: Digest,
     },
-    /// A person settled a conflict about something else than a tag.
+    /// A user resolved a conflict on something other than a tag.
     ConflictSettled {
-        /// What kind of thing, and which: as conflicts are listed.
+        /// The kind and name of the item, as in conflict listings.
         about: String,
         /// The record that was chosen.
         record: String,
     },
-    /// Something about who may do what was made, changed or removed.
+    /// A governed item was created, changed or removed.
     Governed(Box<GovernedChange>),
-    /// A repository got another description.
+    /// A repository's description changed.
     RepositoryDescribed {
-        /// Which.
+        /// The repository.
         repository: RepositoryName,
     },
     /// A repository was removed, with all that was in it.
     RepositoryDeleted {
-        /// Which.
+        /// The repository.
         repository: RepositoryName,
-        /// How many manifests it held.
+        /// The number of manifests it held.
         manifests: u64,
-        /// How many tags it had.
+        /// The number of tags it had.
         tags: u64,
     },
     /// This site dropped its copy of blobs of a manifest, which other sites keep.
     BlobsPruned {
-        /// Where.
+        /// The repository.
         repository: RepositoryName,
         /// The manifest, which stays.
         manifest: Digest,
@@ -136,24 +136,24 @@ pub enum EventDetail {
     },
 }
 
-/// A change to what governs the registry: the store keeps it as it was told, and knows no more of it.
+/// A change to a governed item. The store keeps it as given and does not interpret it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GovernedChange {
-    /// What kind of thing.
+    /// The kind of item.
     pub kind: GovernedKind,
-    /// What was done to it.
+    /// The operation.
     pub operation: Operation,
-    /// Which one: its name, for a member the user's or group's.
+    /// The item's name. For a member, the user's or group's name.
     pub name: String,
     /// The project it belongs to.
     pub project: Option<ProjectName>,
-    /// What it was, as JSON; never a secret.
+    /// The old value as JSON. Never contains a secret.
     pub before: Option<String>,
-    /// What it is since, as JSON; never a secret.
+    /// The new value as JSON. Never contains a secret.
     pub after: Option<String>,
 }
 
-/// What a [`GovernedChange`] event is about.
+/// The kind of item in a [`GovernedChange`] event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GovernedKind {
@@ -171,7 +171,7 @@ pub enum GovernedKind {
     Robot,
     /// A role.
     Role,
-    /// The room a project may take.
+    /// A project's storage quota.
     Quota,
     /// A label.
     Label,
@@ -181,14 +181,14 @@ pub enum GovernedKind {
     Audit,
     /// A site of the mesh.
     Site,
-    /// A registry that content is taken from.
+    /// An upstream registry.
     Upstream,
     /// An item of any other governed kind.
     Item(RecordKind),
 }
 
 impl GovernedKind {
-    /// What a change to a record of this kind is reported as. A new kind needs no line here.
+    /// Returns the kind under which changes to records of `kind` are reported. A new record kind needs no entry here.
     #[must_use]
     pub const fn of(kind: RecordKind) -> Self {
         match kind {
@@ -207,11 +207,11 @@ impl GovernedKind {
     }
 }
 
-/// What was done to something.
+/// An operation on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Operation {
-    /// It was made.
+    /// It was created.
     Create,
     /// It was changed.
     Update,
@@ -219,16 +219,16 @@ pub enum Operation {
     Delete,
     /// It was read by a client.
     Pull,
-    /// Someone came in.
+    /// A user logged in.
     Login,
-    /// Someone left.
+    /// A user logged out.
     Logout,
-    /// It was found damaged and put aside.
+    /// It was found damaged and quarantined.
     Quarantine,
     /// Old parts of it were removed.
     Purge,
-    /// Parts of it were never written, for want of room.
+    /// Parts of it were never written, because the queue was full.
     Drop,
-    /// It was found cut or changed.
+    /// It was found truncated or modified.
     Break,
 }

@@ -1,8 +1,8 @@
-//! What both engines know about the delete hold ([`protocol::delete_hold`]). Owns no state.
+//! Delete-hold logic shared by both engines ([`protocol::delete_hold`]).
 //!
-//! A stored manifest that stops being alive in a mesh goes on hold, with the blobs that its repository had for it. A hold
-//! keeps the rows of these bytes and is no link, so it serves, mounts and counts nothing. The transaction that makes the
-//! manifest alive again puts all of it back and ends the hold.
+//! In a mesh, a stored manifest that stops being alive goes on hold, with the blobs that its repository had for it. A
+//! hold retains the rows of these bytes but is not a link, so nothing in it is served, mounted or counted. The
+//! transaction that makes the manifest alive again restores all of it and ends the hold.
 
 use bytes::Bytes;
 use protocol::delete_hold::RETENTION_ACTOR;
@@ -16,14 +16,14 @@ use super::{Act, ActorOrigin, Answer, Credential, LinkOf, PublishManifest};
 
 /// The part of [`super::MetaStore`] about deleted content.
 pub trait HoldStore {
-    /// Holds in the order of their starts, after one, at most `limit`. With each: whether an index on hold names it.
+    /// Lists up to `limit` holds after `after`, by start time, each with whether an index on hold references it.
     fn holds(&self, after: Option<ManifestHold>, limit: usize) -> Answer<'_, Vec<(ManifestHold, bool)>>;
 
     /// The hold of a manifest.
     fn hold_of<'a>(&'a self, place: &'a LinkOf, digest: &'a Digest) -> Answer<'a, Option<ManifestHold>>;
 
-    /// Ends a hold and returns what it kept; nothing if it has ended or begun anew since it was read. Bytes that no
-    /// repository has become candidates that are due at time 0.
+    /// Ends a hold and returns the digests it retained, or none if it has ended or restarted since it was read. Bytes
+    /// that no repository holds become candidates due at time 0.
     fn release_hold(&self, hold: ManifestHold) -> Answer<'_, Vec<Digest>>;
 
     /// The number of holds, and the size of the first `limit` digests on hold that no live manifest needs.
@@ -46,17 +46,17 @@ pub struct ManifestHold {
     pub media_type: MediaType,
     /// Its size with its blobs and children.
     pub size: u64,
-    /// When it was first pushed.
+    /// The time of its first push.
     pub pushed: Timestamp,
     /// The hold period counts from this time.
     pub start: Timestamp,
-    /// Whether somebody deleted it at this site, and not through another one.
+    /// Whether it was deleted directly at this site, and not through another one.
     pub is_own: bool,
     /// Whether a retention rule deleted it.
     pub by_retention: bool,
 }
 
-/// What a hold keeps.
+/// The content that a hold retains.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct HoldParts {
     /// The manifest's bytes, which a transaction can't read from their file.
@@ -76,7 +76,7 @@ pub(super) fn by_retention(act: &Act) -> Act {
 }
 
 impl Act {
-    /// Whether somebody asked for it at this site, and not through another one.
+    /// Whether the request was made directly at this site, and not through another one.
     pub(super) fn is_local(&self) -> bool {
         match self.via.credential {
             Credential::Socket => true,
@@ -99,12 +99,13 @@ impl ManifestHold {
         hold_key(&self.project, &self.repository, &self.digest)
     }
 
-    /// Its place in the order of [`HoldStore::holds`].
+    /// Its sort key for [`HoldStore::holds`].
     pub(super) fn order(&self) -> Vec<u8> {
         [&self.start.0.to_be_bytes()[..], &self.key()].concat()
     }
 
-    /// Whether retention rules leave its referrers alone. A revocation may bring it back, and would not undo their delete.
+    /// Whether retention rules must spare its referrers. A revocation may restore the manifest, but would not undo
+    /// their deletion.
     pub(super) const fn keeps_referrers(&self) -> bool {
         !self.is_own && !self.by_retention
     }
@@ -121,7 +122,7 @@ impl ManifestHold {
         children.map(|child| hold_key(&self.project, &self.repository, &child.digest)).collect()
     }
 
-    /// The intent that puts it back; `None` if this version can't read the manifest.
+    /// Returns the intent that restores it, or `None` if this version can't parse the manifest.
     pub(super) fn restoring(&self, parts: &HoldParts, due: Timestamp) -> Option<PublishManifest> {
         let bytes = Bytes::copy_from_slice(&parts.manifest);
         let parsed = Manifest::parse(&bytes, Some(&self.media_type)).ok()?;

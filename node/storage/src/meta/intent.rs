@@ -1,4 +1,4 @@
-//! Intents: what the product wants to have happened, and what came of it. Owns no state.
+//! Intents, which are atomic write requests to a metadata engine, and their outcomes.
 
 use std::collections::BTreeMap;
 
@@ -11,62 +11,62 @@ use super::Act;
 /// Intent: a blob whose bytes are durable becomes part of a repository.
 #[derive(Clone, Debug)]
 pub struct LinkBlob {
-    /// Where.
+    /// The target repository.
     pub repository: RepositoryName,
-    /// The scope of the project it is meant for: the name may have been given to another while the bytes came, and that one
-    /// gets nothing. `None`: whichever has the name.
+    /// The scope of the intended project. The name may pass to another project during the upload, and that one must get
+    /// nothing. `None` accepts whichever has the name.
     pub project: Option<ScopeId>,
-    /// What.
+    /// The blob's digest.
     pub digest: Digest,
     /// Its length.
     pub size: u64,
     /// Its BLAKE3 root.
     pub root: ContentRoot,
-    /// Until when GC must not take it, whatever names it.
+    /// The time until which GC must keep it, referenced or not.
     pub lease: Timestamp,
-    /// The bytes that the project may use. A blob that a manifest of the repository names already counts at once.
+    /// The project's quota in bytes. A blob that a manifest of the repository already references counts at once.
     pub quota: Option<u64>,
-    /// Who and when.
+    /// The actor and time.
     pub act: Act,
 }
 
 /// Intent: a blob of one repository becomes part of another.
 #[derive(Clone, Debug)]
 pub struct MountBlob {
-    /// The repository that links it; the caller has shown the right to read there.
+    /// The source repository. The caller has proved the right to read it.
     pub from: RepositoryName,
     /// The scope of the project that `from` must be in; `None`: whichever has the name.
     pub from_project: Option<ScopeId>,
-    /// Where it is wanted.
+    /// The target repository.
     pub to: RepositoryName,
     /// The scope of the project that `to` must be in; `None`: whichever has the name.
     pub to_project: Option<ScopeId>,
-    /// What.
+    /// The blob's digest.
     pub digest: Digest,
     /// As in [`LinkBlob`].
     pub lease: Timestamp,
     /// As in [`LinkBlob`].
     pub quota: Option<u64>,
-    /// Who and when.
+    /// The actor and time.
     pub act: Act,
 }
 
 /// Intent: a manifest that one project holds becomes part of another of the same name.
 #[derive(Clone, Debug)]
 pub struct BringOver {
-    /// Where, in both.
+    /// The repository name, in both projects.
     pub repository: RepositoryName,
     /// The manifest.
     pub digest: Digest,
     /// The scope of the project that holds it.
     pub from: ScopeId,
-    /// Until when what nothing needs stays.
+    /// The time until which unreferenced content is retained.
     pub due: Timestamp,
-    /// Who and when.
+    /// The actor and time.
     pub act: Act,
 }
 
-/// Content a manifest needs to be here before it is accepted.
+/// Content that must be present before a manifest is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Needed {
     /// The digest.
@@ -78,7 +78,7 @@ pub struct Needed {
 /// Intent: a manifest whose bytes are verified and durable becomes part of a repository, with its tags.
 #[derive(Clone, Debug)]
 pub struct PublishManifest {
-    /// Where.
+    /// The target repository.
     pub repository: RepositoryName,
     /// As in [`LinkBlob`].
     pub project: Option<ScopeId>,
@@ -90,36 +90,36 @@ pub struct PublishManifest {
     pub root: ContentRoot,
     /// The media type it is served under.
     pub media_type: MediaType,
-    /// Tags that shall name it from now on.
+    /// The tags to point at it.
     pub tags: Vec<Tag>,
-    /// Whether none of these may name anything yet.
+    /// Whether these tags must not exist yet.
     pub tags_are_new: bool,
     /// Blobs that must be linked in this repository, and are pinned by it.
     pub blobs: Vec<Needed>,
-    /// Blobs that are not missed when they are not here (non-distributable layers), and pinned whenever they come.
+    /// Blobs that may be absent (non-distributable layers). They are pinned whenever they arrive.
     pub optional_blobs: Vec<Digest>,
     /// Manifests it names as children. Each must be in this repository, unless `sparse`.
     pub children: Vec<Digest>,
-    /// Whether absent blobs and children are fine. They are pinned all the same, for when they come.
+    /// Whether absent blobs and children are allowed. They are still pinned, in case they arrive.
     pub sparse: bool,
-    /// The manifest it speaks about, which need not be here.
+    /// Its subject, which need not be present.
     pub subject: Option<Digest>,
-    /// What a referrers listing shows.
+    /// The artifact type for referrers listings.
     pub artifact_type: Option<MediaType>,
-    /// What a referrers listing shows.
+    /// The annotations for referrers listings.
     pub annotations: BTreeMap<String, String>,
     /// For a copy: when it was pushed or built at its source.
     pub source_pushed: Option<Timestamp>,
     /// The most bytes its project may use ([`super::MetaStore::project_bytes`]); `None`: no bound.
     pub quota: Option<u64>,
-    /// Until when what is not needed any more stays: what a tag named before, and nothing else keeps.
+    /// The time until which newly unreferenced content is retained, such as a tag's previous target.
     pub due: Timestamp,
-    /// Who and when.
+    /// The actor and time.
     pub act: Act,
 }
 
 impl PublishManifest {
-    /// The intent for a manifest that was parsed from `bytes`, without tags, and complete.
+    /// Builds a non-sparse intent without tags for a manifest parsed from `bytes`.
     #[must_use]
     pub fn of(
         repository: &RepositoryName,
@@ -155,7 +155,7 @@ impl PublishManifest {
     }
 }
 
-/// What came of [`super::MetaStore::publish_manifest`].
+/// The outcome of [`super::MetaStore::publish_manifest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PublishOutcome {
     /// Written; `created` is false when the same manifest was there already.
@@ -174,43 +174,43 @@ pub enum PublishOutcome {
     WrongSize {
         /// The content.
         digest: Digest,
-        /// The claim.
+        /// The claimed length.
         claimed: u64,
-        /// The length it has.
+        /// The actual length.
         actual: u64,
     },
     /// The project is not there. Nothing was written.
     NoProject,
-    /// Tags of the project are written at this site alone. Nothing was written.
+    /// Only the named site may write the project's tags. Nothing was written.
     NotHome(String),
-    /// It names more manifests than a record has room for ([`protocol::record::value::MAX_CHILDREN`]). Nothing was written.
+    /// It has more children than fit in a record ([`protocol::record::value::MAX_CHILDREN`]). Nothing was written.
     TooManyChildren,
-    /// A tag that had to be new names something. Nothing was written.
+    /// A tag that had to be new already exists. Nothing was written.
     TagExists(Tag),
     /// The project would use more than its quota. Nothing was written.
     OverQuota {
         /// Bytes it uses.
         used: u64,
-        /// Bytes this would add: what of it is not published in the project yet.
+        /// Bytes this would add: the content not yet published in the project.
         adds: u64,
         /// The quota.
         limit: u64,
     },
 }
 
-/// What came of [`super::MetaStore::delete_manifest`].
+/// The outcome of [`super::MetaStore::delete_manifest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeletedManifest {
     /// Deleted, with the tags that named it.
     Done {
         /// The tags that named it.
         tags: Vec<Tag>,
-        /// A live manifest that names it, so that it stays and is served for as long as that does.
+        /// A live manifest that references it. It is served as long as that one is alive.
         kept_by: Option<Digest>,
     },
     /// It was not there.
     Absent,
-    /// A tag names it, and tags of the project are written at this site alone. Nothing was written.
+    /// It is tagged, and only the named site may write the project's tags. Nothing was written.
     NotHome(String),
 }
 
@@ -226,34 +226,34 @@ pub struct ExpiredImage {
 /// Intent: images that no retention rule keeps are deleted, each with all that belongs to it.
 #[derive(Clone, Debug)]
 pub struct ExpireImages {
-    /// Where.
+    /// The repository.
     pub repository: RepositoryName,
     /// The scope of the project that must have the name.
     pub project: ScopeId,
-    /// Which.
+    /// The images to delete.
     pub images: Vec<ExpiredImage>,
-    /// When the run began. What was pushed or pulled later stays.
+    /// The start time of the run. Images pushed or pulled later are kept.
     pub began: Timestamp,
     /// Whether referrers and cosign's attachments go too.
     pub with_attachments: bool,
     /// As in [`PublishManifest`].
     pub due: Timestamp,
-    /// Who and when.
+    /// The actor and time.
     pub act: Act,
 }
 
-/// What came of [`super::MetaStore::delete_tag`].
+/// The outcome of [`super::MetaStore::delete_tag`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeletedTag {
-    /// Gone; it named this.
+    /// Deleted. It pointed to this digest.
     Done(Digest),
     /// It was not there.
     Absent,
-    /// Tags of the project are written at this site alone. Nothing was written.
+    /// Only the named site may write the project's tags. Nothing was written.
     NotHome(String),
 }
 
-/// What came of [`super::MetaStore::unlink_blob`].
+/// The outcome of [`super::MetaStore::unlink_blob`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UnlinkedBlob {
     /// No longer part of the repository.
@@ -267,76 +267,77 @@ pub enum UnlinkedBlob {
     },
 }
 
-/// What a tag shall name, when a person decides.
+/// A user's choice of a tag's target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Choice {
-    /// One of several heads says so.
+    /// The digest of one of the conflicting heads.
     Head(Digest),
-    /// It is deleted and shall name again what it named last.
+    /// The last target of a deleted tag.
     Last,
 }
 
-/// Intent: a person settles what a tag names.
+/// Intent: a user decides a tag's target.
 #[derive(Clone, Debug)]
 pub struct DecideTag {
-    /// Where.
+    /// The repository.
     pub repository: RepositoryName,
-    /// Which.
+    /// The tag.
     pub tag: Tag,
-    /// What it shall name.
+    /// The chosen target.
     pub choice: Choice,
     /// As in [`PublishManifest`].
     pub due: Timestamp,
-    /// Who and when.
+    /// The actor and time.
     pub act: Act,
 }
 
-/// Intent: of several heads of anything but a tag, a person chooses one, whose word is repeated over all of them.
+/// Intent: a user resolves a conflict on anything but a tag. The chosen head's value is rewritten in a record that
+/// follows all heads.
 #[derive(Clone, Debug)]
 pub struct ChooseHead {
     /// The head.
     pub record: RecordId,
     /// As in [`PublishManifest`].
     pub due: Timestamp,
-    /// Who and when.
+    /// The actor and time.
     pub act: Act,
 }
 
-/// What came of [`super::MetaStore::choose_head`].
+/// The outcome of [`super::MetaStore::choose_head`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChooseHeadOutcome {
-    /// It alone is a head now, by a record that repeats it.
+    /// A record that repeats it is now the only head.
     Done,
     /// There is no such record, or it can't be read.
     Unknown,
-    /// It is no head of a conflict. Nothing was written.
+    /// It is not a head of a conflict. Nothing was written.
     Settled,
-    /// It speaks of this tag: [`super::MetaStore::decide_tag`] settles those. Nothing was written.
+    /// It is a version of this tag, which [`super::MetaStore::decide_tag`] resolves. Nothing was written.
     Tag(RepositoryName, Tag),
 }
 
-/// What came of [`super::MetaStore::decide_tag`].
+/// The outcome of [`super::MetaStore::decide_tag`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DecideTagOutcome {
-    /// It names this.
+    /// The tag now points to this digest.
     Done(Digest),
-    /// Nothing was ever said of the tag.
+    /// The tag has no records.
     Unknown,
     /// There is no conflict, or it is not deleted. Nothing was written.
     Settled,
-    /// No head says that. Nothing was written.
+    /// No head has that digest. Nothing was written.
     NoHead,
     /// That manifest is not in the repository (any more). Nothing was written.
     ManifestGone(Digest),
-    /// Tags of the project are written at this site alone. Nothing was written.
+    /// Only the named site may write the project's tags. Nothing was written.
     NotHome(String),
 }
 
-/// What came of [`super::MetaStore::take_in`].
+/// The outcome of [`super::MetaStore::take_in`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Taken {
-    /// What is here since, or got its value.
+    /// Records that were newly stored or gained their value.
     pub taken: Vec<RecordId>,
-    /// What was left out: nobody here knows a grant of its author (yet).
+    /// Records that were skipped because no grant of their author is known yet.
     pub strangers: Vec<RecordId>,
 }

@@ -3,16 +3,16 @@
 //! [`MetaStore`] offers intents, not tables: each method is one atomic operation of the product. Each intent documents
 //! its invariants, and one suite (`contract.rs`) tests every engine against them.
 //!
-//! Engines: [`redb`] (embedded, the default) and `memory` (for tests of what stands above).
+//! Engines: [`redb`] (embedded, the default) and `memory` (for tests of higher layers).
 //!
-//! **Durability**: when an intent that writes returns `Ok`, its effects survive a power cut. Many waiting intents may
-//! share one synced transaction (group commit).
-//! **Reads** see the last committed state and never wait for a writer.
-//! **Records**: projects, manifests and tags are what the live versions of signed records say ([`protocol::record`]). An
-//! intent that changes them writes records, each following the heads of its topic, and the rows that follow from them in
-//! the same transaction; nothing else writes those rows ([`check`] holds one against the other). Blobs, links, leases and
-//! candidates are what this site holds, and no records.
-//! **Time** comes in with each intent; no engine reads a clock.
+//! - **Durability**: when a writing intent returns `Ok`, its effects survive a power cut. Many waiting intents may
+//!   share one synced transaction (group commit).
+//! - **Reads** see the last committed state and never wait for a writer.
+//! - **Records**: projects, manifests and tags are defined by the live versions of signed records
+//!   ([`protocol::record`]). An intent that changes them writes records, each following the heads of its topic, and the
+//!   derived rows in the same transaction. Nothing else writes those rows ([`check`] compares the two). Blobs, links,
+//!   leases and candidates are local to this site and have no records.
+//! - **Time** is passed in with each intent; no engine reads a clock.
 
 mod author;
 pub mod check;
@@ -66,16 +66,16 @@ pub use shelf::{
 #[cfg(any(test, feature = "testing"))]
 pub use memory::nobody as tests_author;
 
-/// The answer of an intent, on its way.
+/// The boxed future that an intent returns.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, MetaError>> + Send + 'a>>;
 
-/// Why the metadata engine could not do what was asked. Facts about the content asked for are values, not errors.
+/// An error from a metadata engine. Facts about the requested content are returned as values, not errors.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum MetaError {
-    /// The store takes no writes: an earlier sync failed. Cleared only by a restart.
+    /// The store is read-only because an earlier sync failed. Cleared only by a restart.
     #[error("the store is read-only: {0}")]
     ReadOnly(String),
-    /// No room on the disk for the transaction; nothing was written.
+    /// The disk has no space for the transaction; nothing was written.
     #[error("no room left on the disk for metadata")]
     Full,
     /// More waiting intents than the queue holds.
@@ -111,7 +111,7 @@ pub enum MetaError {
     Engine(String),
 }
 
-/// Who did something, when, and under which request: written to the audit trail with what was done.
+/// The actor, time and request of an operation, written to the audit log with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Act {
     /// The principal's name.
@@ -120,7 +120,7 @@ pub struct Act {
     pub at: Timestamp,
     /// Request id, to find the log lines.
     pub request: Arc<str>,
-    /// How the actor was known.
+    /// The actor's credential and address.
     pub via: ActorOrigin,
 }
 
@@ -130,7 +130,8 @@ pub const VIA_MARK: &str = " via:";
 /// In an actor, begins the note of the registry where a replicated change was first made.
 pub const REPLICATED_MARK: &str = " (replicated from ";
 
-/// The account of an actor, without that note. The sender writes the note, so it must not hide an act from a search.
+/// Returns an actor's account name, without the replication note. The sender writes that note, so it must not hide an
+/// entry from a search.
 #[must_use]
 pub fn account_name(actor: &str) -> &str {
     actor.rsplit_once(REPLICATED_MARK).map_or(actor, |(name, _)| name)
@@ -142,26 +143,26 @@ pub fn actor_name(actor: &str) -> &str {
     actor.rsplit_once(VIA_MARK).map_or(actor, |(name, _)| name)
 }
 
-/// By what an actor was known, and from where the request came.
+/// The credential of an actor and the origin of its request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActorOrigin {
-    /// What was shown.
+    /// The credential presented.
     pub credential: Credential,
-    /// The client's address; none for the machine's own operator and for what the node does by itself.
+    /// The client's address. `None` for the local operator and for the node's own actions.
     pub address: Option<IpAddr>,
     /// The site that forwarded the request. It is stored only in the records of tags and manifests.
     #[serde(skip)]
     pub forwarded_by: Option<protocol::delete_hold::ForwardingSite>,
 }
 
-/// What an actor showed.
+/// The kind of credential that an actor presented.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Credential {
-    /// Nothing; or the node acts by itself.
+    /// No credential, or the node's own action.
     #[default]
     None,
-    /// A person's password.
+    /// A user's password.
     Password,
     /// A robot's secret.
     RobotSecret,
@@ -171,13 +172,13 @@ pub enum Credential {
     Session,
     /// The socket in the data directory.
     Socket,
-    /// The word of another site.
+    /// An assertion by another site.
     Site,
     /// A password that an LDAP directory accepted.
     Directory,
-    /// A password of a directory's person, checked by the kept verifier while the directory was away.
+    /// A directory user's password, checked against the cached verifier while the directory was unreachable.
     KeptPassword,
-    /// A person's access key.
+    /// A user's access key.
     AccessKey,
     /// The token of a CI job or of a service account.
     Workload,
@@ -194,7 +195,7 @@ pub struct StoredProject {
     pub public: bool,
     /// Whether a manifest may name content that is not here.
     pub sparse: bool,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
 }
 
@@ -205,7 +206,7 @@ pub struct BlobRow {
     pub size: u64,
     /// The BLAKE3 root, proven: this site hashed the whole blob.
     pub root: ContentRoot,
-    /// When its bytes became durable here.
+    /// The time at which its bytes became durable here.
     pub committed: Timestamp,
     /// Set when a scrub found the bytes damaged: the blob counts as absent until it is pushed again.
     pub quarantined: Option<Timestamp>,
@@ -237,18 +238,18 @@ pub struct Referrer {
     pub annotations: BTreeMap<String, String>,
 }
 
-/// Most bytes of annotations on one page of referrers, as JSON: what a manifest may have in all. A thousand manifests
-/// may each bring as much, and a page is in memory.
+/// Maximum bytes of annotations, as JSON, on one page of referrers. It equals the size limit of a manifest. A thousand
+/// manifests may each have that much, and a page is held in memory.
 pub const REFERRERS_TEXT: usize = manifest::MAX_BYTES;
 
-/// What is left of [`REFERRERS_TEXT`] while a page fills.
+/// The remaining budget of [`REFERRERS_TEXT`] while a page fills.
 #[derive(Debug, Default)]
 struct TextRoom {
     used: Option<usize>,
 }
 
 impl TextRoom {
-    /// Whether the page goes on with this entry; it does with a first one, however long.
+    /// Whether this entry fits on the page. The first entry always fits.
     fn takes(&mut self, entry: &Referrer) -> bool {
         // Four quotes, a colon and a comma for each.
         let text: usize = entry.annotations.iter().map(|(key, value)| key.len() + value.len() + 6).sum();
@@ -259,12 +260,12 @@ impl TextRoom {
     }
 }
 
-/// A part of a sorted listing: what comes after a name, and how many of it.
+/// A request for one page of a sorted listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
-    /// The last name of the page before; need not exist. Listings are in the order of bytes (ASCII).
+    /// The last name of the previous page, which need not exist. Listings are in byte (ASCII) order.
     pub after: Option<String>,
-    /// Most items; at least 1.
+    /// The maximum number of items, at least 1.
     pub limit: usize,
 }
 
@@ -277,18 +278,19 @@ pub struct Listing<T> {
     pub more: bool,
 }
 
-/// Something GC may have to take, once `due`: a link nobody may need any more, or bytes nobody holds.
+/// A GC candidate: a link that may be unneeded, or bytes that no repository holds.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Candidate {
-    /// Not before.
+    /// The earliest time of collection.
     pub due: Timestamp,
-    /// What.
+    /// The digest of the bytes.
     pub digest: Digest,
-    /// The link that is meant; `None`: the bytes, held by no repository.
+    /// The link to collect. `None` means the bytes themselves, held by no repository.
     pub link: Option<LinkOf>,
 }
 
-/// Where a link to bytes stands. The project is told by its scope: its name may be another's by the time the link is judged.
+/// The location of a link. The project is identified by scope, because its name may pass to another before the link is
+/// evaluated.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LinkOf {
     /// The repository.
@@ -297,42 +299,43 @@ pub struct LinkOf {
     pub project: ScopeId,
 }
 
-/// What GC would do, or did, with a [`Candidate`].
+/// GC's decision on a [`Candidate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Needed: pinned by a live manifest, or not there any more. The candidate is dropped.
     Needed,
     /// A lease runs until then. The candidate waits.
     Leased(Timestamp),
-    /// The link goes; other repositories hold the bytes.
+    /// The link is removed. Other repositories hold the bytes.
     Unlink,
-    /// The link goes and so do the row and the bytes: nobody holds them.
+    /// The link, the row and the bytes are removed, since no repository holds them.
     Free {
         /// Bytes that become free.
         size: u64,
     },
 }
 
-/// Caches keep their content by leases of half a year and more, which they renew: that is no room on its way back.
+/// Whether a lease belongs to a cache. Caches renew leases of half a year and more, so that space is not about to be
+/// freed.
 fn is_cache_lease(until: Timestamp, now: Timestamp) -> bool {
     until.since(now).as_secs() > 90 * 24 * 60 * 60
 }
 
-/// Counts a candidate that waits; with a size, the first of its digest.
+/// Counts a waiting candidate. `first` is its size if it is the first for its digest.
 fn count_waiting(waiting: &mut Waiting, first: Option<u64>, until: Timestamp) {
     waiting.blobs += u64::from(first.is_some());
     waiting.bytes += first.unwrap_or_default();
     waiting.until = waiting.until.max(Some(until));
 }
 
-/// One version in the history of a tag, as its record says.
+/// One version in a tag's history, read from its record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TagVersion {
-    /// What the tag named from then on; `None`: it was removed.
+    /// The tag's new target. `None` if it was deleted.
     pub digest: Option<Digest>,
-    /// Who.
+    /// The actor.
     pub actor: Arc<str>,
-    /// When.
+    /// The time of the change.
     pub at: Timestamp,
     /// The record.
     pub record: RecordId,
@@ -344,7 +347,7 @@ impl TagVersion {
     /// Reads the record of a tag.
     ///
     /// # Errors
-    /// What is wrong with it: it speaks of something else, or its value is not here.
+    /// A message if the record is not about a tag, or its value is missing.
     pub fn read(held: &StoredRecord) -> Result<Self, &'static str> {
         let body = held.record.body().ok_or("the record has a newer format")?;
         let value = held.value.as_deref().map(|value| Value::read(body.kind, value));
@@ -354,7 +357,7 @@ impl TagVersion {
     }
 }
 
-/// The media type a manifest was pushed under, when this version of it says one.
+/// Returns the media type in a manifest's record, if this version has one.
 pub fn pushed_as(held: &StoredRecord) -> Option<MediaType> {
     match Value::read(held.record.body()?.kind, held.value.as_deref()?) {
         Ok(Value::Pushed(pushed)) if !protocol::record::KindValue::deletes(&pushed) => Some(pushed.media_type),
@@ -362,39 +365,39 @@ pub fn pushed_as(held: &StoredRecord) -> Option<MediaType> {
     }
 }
 
-/// Where a record stands in the order of all: by scope, time and id.
+/// A record's position in the total order by scope, time and id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordAt {
     /// Its scope.
     pub scope: ScopeId,
     /// Its time.
     pub time: HybridTime,
-    /// Its name.
+    /// Its id.
     pub id: RecordId,
 }
 
 impl RecordAt {
-    /// Where this one stands.
+    /// Returns the position of a record.
     #[must_use]
     pub fn of(held: &StoredRecord) -> Self {
         Self { scope: held.record.scope(), time: held.record.time(), id: held.record.id() }
     }
 }
 
-/// A topic of which several versions stand beside each other, until someone chooses.
+/// A topic with several concurrent versions, until a user chooses one.
 #[derive(Clone, Debug)]
 pub struct Conflict {
-    /// What they are about.
+    /// The topic.
     pub topic: Topic,
-    /// The versions, the one in force first, at most [`MAX_HEADS`].
+    /// Up to [`MAX_HEADS`] versions, the effective one first.
     pub heads: Vec<StoredRecord>,
-    /// How many there are.
+    /// The total number of versions.
     pub count: u64,
 }
 
 impl Conflict {
-    /// Whether there is something to choose. Not where all say the same; nor of a manifest, whose digest says what it is; nor of
-    /// what an upstream said, which is asked again.
+    /// Whether there is a choice to make. There is none if all heads have the same value, for a manifest, which its
+    /// digest defines, or for an upstream's response, which is fetched again.
     fn is_disputed(&self) -> bool {
         let mut said = self.heads.iter().map(|head| head.record.value());
         let first = said.next();
@@ -403,7 +406,7 @@ impl Conflict {
     }
 }
 
-/// What a topic is called in lists: `repository:tag`, `repository@digest`, or the key as it stands.
+/// Returns a topic's display name: `repository:tag`, `repository@digest`, or the raw key.
 #[must_use]
 pub fn called(topic: &Topic) -> String {
     let key = &topic.key;
@@ -414,5 +417,5 @@ pub fn called(topic: &Topic) -> String {
         .unwrap_or_else(|| key.as_bytes().escape_ascii().to_string())
 }
 
-/// Most versions of a [`Conflict`] that are shown: as many as one record can settle.
+/// The most versions of a [`Conflict`] that are shown: as many as one record can resolve.
 pub const MAX_HEADS: usize = protocol::record::MAX_PREV;

@@ -14,7 +14,7 @@ use super::{Act, EventDetail};
 /// Intent: the blobs of one manifest leave a repository at this site.
 #[derive(Clone, Debug)]
 pub struct PruneBlobs {
-    /// Where.
+    /// The repository.
     pub repository: RepositoryName,
     /// The scope of its project. Nothing happens if the name belongs to another project by now.
     pub project: ScopeId,
@@ -28,7 +28,7 @@ pub struct PruneBlobs {
     pub policy: String,
     /// The sites that keep the manifest, for the event.
     pub kept_at: Vec<String>,
-    /// Who and when. A blob whose lease lasts beyond this time stays.
+    /// The actor and time. A blob whose lease lasts beyond this time stays.
     pub act: Act,
 }
 

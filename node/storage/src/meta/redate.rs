@@ -1,7 +1,8 @@
-//! What was written while the clock of this machine was ahead, said again once it is right. Owns no state.
+//! Rewrites records that were written while the local clock was ahead, once the clock is correct.
 //!
-//! Other sites don't take records of the future, or let them wait for their time: so what they say would be known here alone
-//! until then. Said again over the old record it says the same, in its own time; the old one is followed when its time comes.
+//! Other sites reject or defer future-dated records, so until then only this site would know their content. Each
+//! rewrite has the same value and the current time, and follows the old record, which is therefore already superseded
+//! when its time comes.
 
 use std::collections::BTreeSet;
 
@@ -13,11 +14,11 @@ use protocol::view::Topic;
 use super::author::AHEAD;
 use super::{Act, Listing, MetaError, MetaStore, RecordAt};
 
-/// Records looked at in one go.
+/// Records read per batch.
 const PAGE: usize = 256;
 
-/// The clock is right, as others say: has this node write by it, and say again what it said in the future and nobody has followed
-/// up; how much that was.
+/// Switches to the corrected clock, once peers confirm it, and rewrites this node's future-dated records that are still
+/// heads. Returns their number.
 pub async fn redate(meta: &dyn MetaStore, now: Timestamp, due: Timestamp) -> Result<usize, MetaError> {
     meta.set_back(now).await?;
     let mesh = *meta.trust().mesh();
@@ -51,13 +52,14 @@ async fn say_again(
     let Some(body) = held.record.body() else { return Ok(false) };
     let topic = Topic { scope: held.record.scope(), kind: body.kind, key: body.key.clone() };
     let is_head = meta.heads(&topic).await?.iter().any(|head| head.record.id() == held.record.id());
-    // Verdicts name endorsements by their ids: others would be none of theirs. What an upstream said is asked again.
+    // Verdicts reference endorsements by id, so a rewritten one would not count. An upstream's response is fetched
+    // again.
     if !is_head || matches!(body.kind, RecordKind::ENDORSEMENT | RecordKind::FAREWELL | RecordKind::UPSTREAM_TAG) {
         return Ok(false);
     }
     let mut value = held.value.as_deref().map(<[u8]>::to_vec);
     if let (RecordKind::GRANT, Some(Ok((grant, unknown)))) = (body.kind, value.as_deref().map(Grant::decode)) {
-        // Of two that are equal a site keeps the one it has.
+        // Raise the serial: of two equal grants a site keeps the one it has.
         let (serial, not_before) = (grant.serial.saturating_add(1), grant.not_before.min(now));
         value = Some(Grant { serial, not_before, ..grant }.encode_with(unknown));
     }
@@ -73,8 +75,9 @@ async fn say_again(
     }
 }
 
-/// What a record of the future follows, by way of others of the future: first what other sites have, then those
-/// others. They arrive there one by one as their times come, and each would be live until the next unless it is named.
+/// Returns the predecessors of a future-dated record, following other future-dated ones: first those that other sites
+/// have, then the future-dated ones. These reach other sites one by one as their times come, and each would be live
+/// until the next unless the rewrite names it.
 async fn followed(meta: &dyn MetaStore, held: &StoredRecord, now: Timestamp) -> Result<Vec<RecordId>, MetaError> {
     let (mut seen, mut there, mut open) = (BTreeSet::new(), Vec::new(), vec![held.clone()]);
     let mut future = Vec::new();

@@ -12,10 +12,10 @@ use protocol::{Digest, RepositoryName};
 use super::prune::{PruneBlobs, PrunedBlobs};
 use super::{Answer, Listing};
 
-/// Most changed images that are remembered one by one.
+/// Maximum changed images tracked individually.
 const MAX_CHANGES: usize = 16 * 1024;
 
-/// The part of [`super::MetaStore`] that tells stored manifests from remote ones.
+/// The part of [`super::MetaStore`] that distinguishes stored manifests from remote ones.
 pub trait RemoteManifests {
     /// A repository's manifests in one location, by digest.
     fn manifests_in<'a>(
@@ -29,9 +29,9 @@ pub trait RemoteManifests {
     /// The number of remote manifests in all projects. Costs no scan.
     fn remote_count(&self) -> Answer<'_, u64>;
 
-    /// The remote manifests that every site fetches unasked, by repository and digest: referrers, children and cosign
-    /// attachments of a stored manifest; this node's own pushes; those whose bytes are on this disk for another reason; and
-    /// one for each blob that arrived here without a manifest that pins it.
+    /// Lists the remote manifests that every site fetches proactively, by repository and digest: referrers, children
+    /// and cosign attachments of a stored manifest; this node's own pushes; those whose bytes are on this disk for
+    /// another reason; and one for each blob that arrived here without a manifest that pins it.
     fn wanted_manifests(
         &self,
         after: Option<(RepositoryName, Digest)>,
@@ -45,7 +45,8 @@ pub trait RemoteManifests {
         blob: &'a Digest,
     ) -> Answer<'a, Option<RecordedBlob>>;
 
-    /// The repositories of a project that hold bytes as a blob or as a manifest, whatever the project's name means.
+    /// Lists the repositories of a project that hold bytes as a blob or a manifest, even if the project has lost its
+    /// name.
     fn holders_in<'a>(&'a self, project: &'a ScopeId, digest: &'a Digest) -> Answer<'a, BTreeSet<RepositoryName>>;
 
     /// Unlinks blobs that live manifests name, in one transaction with an event: see [`super::prune`]. Bytes that nobody
@@ -56,7 +57,7 @@ pub trait RemoteManifests {
     fn take_image_changes(&self) -> ImageChanges;
 }
 
-/// Where the bytes of a manifest are.
+/// The location of a manifest's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ManifestLocation {
     /// At this site.
@@ -69,7 +70,7 @@ impl ManifestLocation {
     pub(super) const BOTH: [Self; 2] = [Self::Stored, Self::Remote];
 }
 
-/// What records say of a blob.
+/// A blob as records describe it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordedBlob {
     /// Its length, if the author of such a record had its bytes.

@@ -1,7 +1,7 @@
-//! The rows of the embedded engine, as they are written.
+//! The stored row formats of the embedded engine.
 //!
-//! A value is one version byte and a postcard body. It owns no state. A row that can't be read back is reported with its
-//! table and key, never guessed at.
+//! A value is one version byte and a postcard body. An unreadable row is reported with its table and key, never guessed
+//! at.
 
 use protocol::record::ScopeId;
 use protocol::{Digest, MediaType, Timestamp};
@@ -16,39 +16,39 @@ const VERSION: u8 = 1;
 /// A project that is open.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ProjectRow {
-    /// What the contract shows of it.
+    /// The project as the contract exposes it.
     pub(super) project: StoredProject,
-    /// Where the records of what is in it stand.
+    /// The scope of its content's records.
     pub(super) scope: ScopeId,
 }
 
-/// What a tag names.
+/// A tag and its target.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct TagRow {
     /// The manifest.
     pub(super) digest: Digest,
     /// Its number.
     pub(super) id: u32,
-    /// The time of the record that says so.
+    /// The time of its live record.
     pub(super) pushed: Timestamp,
-    /// The last pull by it that was noted.
+    /// The last recorded pull by this tag.
     pub(super) pulled: Option<Timestamp>,
 }
 
-/// A manifest of one repository; its bytes stand elsewhere, once.
+/// A manifest of one repository. Its bytes are stored once, in another table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ManifestRow {
-    /// Under which it is served.
+    /// The media type it is served with.
     pub(super) media_type: MediaType,
     /// Length in bytes.
     pub(super) size: u64,
-    /// What it speaks about: where its referrers entry is found again.
+    /// Its subject, needed to find its referrers entry.
     pub(super) subject: Option<Digest>,
     /// Its number.
     pub(super) id: u32,
-    /// When it was first pushed.
+    /// The time of its first push.
     pub(super) pushed: Timestamp,
-    /// Its last pull that was noted.
+    /// Its last recorded pull.
     pub(super) pulled: Option<Timestamp>,
     /// Its artifact type, or the media type of its config.
     pub(super) artifact_type: Option<MediaType>,
@@ -56,7 +56,7 @@ pub(super) struct ManifestRow {
     pub(super) total: u64,
 }
 
-/// What a manifest keeps alive in its repository.
+/// The content that a manifest keeps alive in its repository.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct PartsRow {
     /// Blobs it pins.
@@ -66,61 +66,61 @@ pub(super) struct PartsRow {
 /// A blob as part of a repository.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct LinkRow {
-    /// Until when GC must not take it.
+    /// The time until which GC must keep it.
     pub(super) lease: Timestamp,
 }
 
 /// Bytes this site holds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct HeldRow {
-    /// What the contract shows of it.
+    /// The blob as the contract exposes it.
     pub(super) blob: BlobRow,
-    /// Not to be let go of before: something that named it was deleted.
+    /// The earliest time of removal, set when a reference to it was deleted.
     pub(super) keep: Timestamp,
 }
 
 /// A repository something was pushed to.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct RepositoryRow {
-    /// When that first happened.
+    /// The time of the first push.
     pub(super) since: Timestamp,
     /// Its number.
     pub(super) id: u32,
-    /// When a manifest last came, or a description.
+    /// The time of the last new manifest or description.
     pub(super) updated: Timestamp,
-    /// What people say of it.
+    /// The user-provided description.
     pub(super) description: String,
-    /// Artifacts on the shelf.
+    /// Listed artifacts.
     pub(super) artifacts: u64,
     /// Manifests.
     pub(super) manifests: u64,
     /// Tags.
     pub(super) tags: u64,
-    /// Pulls that were noted.
+    /// Recorded pulls.
     pub(super) pulls: u64,
     /// The last of them.
     pub(super) pulled: Option<Timestamp>,
 }
 
-/// What a project uses.
+/// A project's usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct UsageRow {
-    /// Bytes of what is published in it, each digest once.
+    /// Bytes of its published content, each digest once.
     pub(super) bytes: u64,
     /// Its repositories.
     pub(super) repositories: u64,
 }
 
-/// What is in force of a topic.
+/// The effective value of a topic.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct EntryRow {
     /// The number of its last change.
     pub(super) at: u64,
-    /// Its value; `None`: nothing any more.
+    /// Its value. `None` if there is none any more.
     pub(super) value: Option<Vec<u8>>,
 }
 
-/// Figures that are kept up with each intent, because finding them out would be a scan.
+/// Totals that each intent maintains, because computing them would need a scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Totals {
     /// Sum of the lengths of everything held.
@@ -135,12 +135,12 @@ pub(super) struct Totals {
     pub(super) ids: u32,
 }
 
-/// Writes a row; `None` when its type can't be written, which is a mistake in its type.
+/// Encodes a row. Returns `None` if its type can't be serialized, which is a bug.
 pub(super) fn encode<T: Serialize>(row: &T) -> Option<Vec<u8>> {
     postcard::to_extend(row, vec![VERSION]).ok()
 }
 
-/// Reads a row; the error says what is wrong with it.
+/// Decodes a row. The error describes the defect.
 pub(super) fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, String> {
     match value.split_first() {
         Some((&VERSION, body)) => postcard::from_bytes(body).map_err(|error| error.to_string()),

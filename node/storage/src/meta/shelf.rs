@@ -1,7 +1,7 @@
-//! What listings for people show: repositories, artifacts and tags with their numbers, times and pulls. Owns no state.
+//! Types for user-facing listings: repositories, artifacts and tags with their ids, times and pulls.
 //!
-//! Numbers are given out from one counter of this node, are positive, fit 31 bits and are never used again. They are this
-//! node's own: no record has them, and a rebuild gives out others.
+//! Ids come from one counter on this node, are positive, fit 31 bits and are never reused. They are local: no record
+//! has them, and a rebuild assigns new ones.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,24 +10,24 @@ use protocol::{Digest, MediaType, ProjectName, RepositoryName, Tag, Timestamp};
 
 use super::{Act, MetaError, MetaStore};
 
-/// The last number there is to give out.
+/// The highest id.
 pub const MAX_ID: u32 = i32::MAX.unsigned_abs();
 
-/// A part of a listing by place.
+/// A range of a listing, by offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListingRange {
-    /// Items left out from the front.
+    /// Items to skip.
     pub offset: u64,
-    /// Most items.
+    /// The maximum number of items.
     pub limit: usize,
 }
 
-/// A part of a listing and how long all of it is.
+/// A page of a listing, with the listing's total.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CountedPage<T> {
     /// The items, in order.
     pub items: Vec<T>,
-    /// How many the whole listing has.
+    /// The number of items in the whole listing.
     pub total: u64,
 }
 
@@ -38,11 +38,11 @@ pub struct RepositoryView {
     pub id: u32,
     /// Its name.
     pub name: RepositoryName,
-    /// When something was first pushed to it; 0 while only a tag of it has come from another site.
+    /// The time of the first push. 0 while only a tag has arrived from another site.
     pub created: Timestamp,
-    /// When a manifest was last pushed to it, or it was described.
+    /// The time of the last manifest push or description change.
     pub updated: Timestamp,
-    /// What people say of it.
+    /// The user-provided description.
     pub description: String,
     /// Artifacts that are listed, see [`ArtifactOrder::Newest`].
     pub artifacts: u64,
@@ -50,7 +50,7 @@ pub struct RepositoryView {
     pub manifests: u64,
     /// Its tags.
     pub tags: u64,
-    /// Pulls, as far as they were noted.
+    /// Recorded pulls.
     pub pulls: u64,
     /// The last one.
     pub last_pull: Option<Timestamp>,
@@ -61,69 +61,69 @@ pub struct RepositoryView {
 pub enum RepositoryOrder {
     /// By name, ascending.
     Name,
-    /// The one that got its number last, first.
+    /// By id, descending.
     Newest,
 }
 
-/// Judges repositories by their names, for a listing that shows only some.
+/// A filter on repository names.
 pub trait RepositoryFilter: std::fmt::Debug + Send + Sync {
-    /// Whether the repository of this name is wanted. Called for each one looked at, so it must be quick.
+    /// Whether to include this repository. Called for each name scanned, so it must be fast.
     fn wants(&self, repository: &str) -> bool;
 }
 
-/// By what repositories that were looked for are ordered; equals by name or number.
+/// The sort key of a repository search. Ties are ordered by name or id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RepositoryKey {
     /// Name.
     Name,
-    /// The order in which they got their numbers.
+    /// The order of their ids.
     Created,
-    /// When something last happened to them.
+    /// The time of the last update.
     Updated,
 }
 
-/// Repositories looked for.
+/// A repository search.
 #[derive(Clone, Debug)]
 pub struct FindRepositories {
-    /// What the name contains.
+    /// A substring that the name must contain.
     pub contains: String,
-    /// The projects looked in; `None`: all.
+    /// The projects to search; `None` means all.
     pub projects: Option<Arc<BTreeSet<ProjectName>>>,
-    /// Which of these are wanted; `None`: all.
+    /// A further filter on names; `None` accepts all.
     pub wanted: Option<Arc<dyn RepositoryFilter>>,
     /// Their order.
     pub by: RepositoryKey,
     /// The greatest first.
     pub descending: bool,
-    /// The part of what is found.
+    /// The range of results to return.
     pub slice: ListingRange,
 }
 
 impl FindRepositories {
-    /// Those whose name contains something, by name.
+    /// Creates a substring search, ordered by name.
     #[must_use]
     pub fn containing(contains: String, slice: ListingRange) -> Self {
         Self { contains, projects: None, wanted: None, by: RepositoryKey::Name, descending: false, slice }
     }
 
-    /// Whether a repository is among them, as far as its name says.
+    /// Whether a repository's name matches.
     #[must_use]
     pub fn takes(&self, repository: &str) -> bool {
         repository.contains(&self.contains) && self.wanted.as_ref().is_none_or(|wanted| wanted.wants(repository))
     }
 }
 
-/// Which artifacts of a repository are listed, and how.
+/// The selection and order of an artifact listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArtifactOrder {
-    /// Those that stand for themselves, the one pushed last first: a manifest that speaks about no other, and that a tag
-    /// names or no live manifest does.
+    /// Top-level artifacts, most recently pushed first: manifests without a subject that are tagged or not referenced
+    /// by a live manifest.
     Newest,
     /// Every manifest, by digest.
     Digest,
 }
 
-/// A manifest of a repository, as it is shown. What else is to be shown of it stands in its bytes.
+/// A manifest as it is listed. Further details are in its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArtifactView {
     /// Its number.
@@ -134,15 +134,15 @@ pub struct ArtifactView {
     pub media_type: MediaType,
     /// Its artifact type, or the media type of its config.
     pub artifact_type: Option<MediaType>,
-    /// What it speaks about.
+    /// Its subject.
     pub subject: Option<Digest>,
     /// Bytes of the manifest.
     pub size: u64,
     /// Bytes of the manifest, of the blobs it needs and of its children.
     pub total: u64,
-    /// When it was first pushed.
+    /// The time of its first push.
     pub pushed: Timestamp,
-    /// When it was last pulled, as far as that was noted.
+    /// Its last recorded pull.
     pub pulled: Option<Timestamp>,
 }
 
@@ -153,39 +153,39 @@ pub struct TagView {
     pub id: u32,
     /// Its name.
     pub name: Tag,
-    /// What it names.
+    /// Its target.
     pub digest: Digest,
-    /// When it was last pushed, by its record.
+    /// The time of its last push, according to its record.
     pub pushed: Timestamp,
-    /// When it was last pulled, as far as that was noted.
+    /// Its last recorded pull.
     pub pulled: Option<Timestamp>,
 }
 
-/// Pulls of a manifest that were seen since the last were noted.
+/// Pulls of a manifest that are not recorded yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ManifestPulls {
-    /// Where.
+    /// The repository.
     pub repository: RepositoryName,
-    /// What.
+    /// The manifest's digest.
     pub digest: Digest,
     /// The tag by which it was pulled.
     pub tag: Option<Tag>,
-    /// How often.
+    /// The number of pulls.
     pub count: u64,
     /// The last time.
     pub last: Timestamp,
 }
 
-/// What a project has, in figures.
+/// A project's totals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProjectTotals {
-    /// What counts against its quota: [`super::MetaStore::project_bytes`], and the content that records name at other sites.
+    /// Its quota usage: [`super::MetaStore::project_bytes`], and the content that records reference at other sites.
     pub bytes: u64,
     /// Its repositories.
     pub repositories: u64,
 }
 
-/// How far the delete of a repository has come.
+/// The progress of a repository delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeletedTo {
     /// Nothing is deleted.
@@ -229,15 +229,15 @@ pub async fn delete_in_steps(
     }
 }
 
-/// What came of [`super::MetaStore::delete_repository`].
+/// The outcome of [`super::MetaStore::delete_repository`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeletedRepository {
     /// Deleted.
     Done,
-    /// As far as this. Go on from there.
+    /// Deleted up to this cursor. Continue from there.
     More(DeletedTo),
     /// It was not there.
     Absent,
-    /// A tag is in it, and tags of the project are written at this site alone. Nothing was written by this step.
+    /// It has a tag, and only the named site may write the project's tags. This step wrote nothing.
     NotHome(String),
 }

@@ -1,6 +1,5 @@
-//! Content of other registries in a repository: it is part of it because this site keeps a copy, not because a record says
-//! so. It stays by its lease alone, which its cache makes long, and goes when its cache lets go of it. What a manifest that was
-//! pushed needs, stays whatever a cache wants.
+//! Cached content of other registries. It belongs to a repository without a record, is retained only by the long lease
+//! that its cache sets, and is removed on eviction. Content that a pushed manifest needs stays regardless of the cache.
 
 use bytes::Bytes;
 use protocol::record::ScopeId;
@@ -12,7 +11,7 @@ use crate::reading::SmallBlobRead;
 use ground::workers::TaskScope;
 
 impl Store {
-    /// Makes small content that was held against its digest part of a repository; `false` when its project is not there.
+    /// Adds small, verified content to a repository. Returns `false` if its project does not exist.
     pub async fn cache(
         &self,
         (repository, project): (&RepositoryName, ScopeId),
@@ -24,8 +23,7 @@ impl Store {
         self.commit_blob(staged, (repository, Some(project)), act).await
     }
 
-    /// All of a piece of content that has at most so many bytes, held against its digest; `None` when it is longer, damaged
-    /// or not here.
+    /// Reads and verifies content of at most `most` bytes. Returns `None` if it is longer, damaged or absent.
     pub async fn read_whole(&self, digest: &Digest, most: u64, scope: &TaskScope) -> Result<Option<Bytes>, StoreError> {
         Ok(match self.read_small(digest, most, scope).await? {
             SmallBlobRead::Whole(bytes) => Some(bytes),
@@ -33,7 +31,7 @@ impl Store {
         })
     }
 
-    /// Keeps what is part of a repository at least until then; `false` when it is not (any more).
+    /// Retains a repository's content at least until `until`. Returns `false` if the repository does not have it.
     pub async fn keep_cached(
         &self,
         (repository, project): (&RepositoryName, ScopeId),
@@ -57,8 +55,8 @@ impl Store {
         Ok(self.meta().link_blob(link).await?)
     }
 
-    /// Lets a repository go of content, however long it was to be kept; gives back the bytes that became free, on the disk, too.
-    /// What a manifest of the repository needs, and what others hold, stays.
+    /// Evicts content from a repository regardless of its lease, and returns the bytes freed on the disk. Content that
+    /// a manifest of the repository needs, or that others hold, stays.
     pub async fn drop_cached(
         &self,
         (repository, project): (&RepositoryName, ScopeId),
@@ -67,7 +65,7 @@ impl Store {
         let link = Some(LinkOf { repository: repository.clone(), project });
         let candidate = Candidate { due: Timestamp(0), digest: *digest, link };
         let _lock = self.locks.lock(digest).await;
-        // Judged as at the end of time, when every lease is over.
+        // Evaluate at the maximum time, when every lease has expired.
         let verdict = self.meta().collect(&candidate, Timestamp(u64::MAX)).await?;
         let Verdict::Free { size } = verdict else { return Ok(0) };
         if self.is_spared(digest).await {

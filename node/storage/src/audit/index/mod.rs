@@ -1,10 +1,10 @@
-//! Finding entries without reading the log. Owns `audit/index.redb`, which can be made again from the files at any time.
+//! The audit log's query index. Owns `audit/index.redb`, which can be rebuilt from the log files at any time.
 //!
-//! Each entry has a row with its place in the files, and stands in a list for its type, its user, its project and, when it
-//! was refused, in one for that; what was done is the rest. For every list there is a count for each block of positions, so a page deep in a list
-//! costs the blocks before it and not the entries. A question with one condition is answered from counts and lists; one
-//! with several walks the shortest list and looks at rows, at most `SCAN` of them: [`AuditPage::complete`] says whether
-//! that was the end.
+//! Each entry has a row with its file location, and appears in the lists for its type, user and project, and in the
+//! list of refusals if it was refused. Successful entries are all the others. Each list keeps a count per block of
+//! positions, so a deep page costs one step per preceding block, not per entry. A query with one condition is answered
+//! from counts and lists. A query with several scans the shortest list and reads at most `SCAN` rows;
+//! [`AuditPage::complete`] shows whether it reached the end.
 
 mod reader;
 mod taking;
@@ -31,20 +31,20 @@ use taking::Taking;
 
 pub use reader::Reader;
 
-/// Positions counted together.
+/// Positions per block.
 const BLOCK: u64 = 1024;
 
-/// Entries taken in by one transaction.
+/// Entries indexed per transaction.
 const BATCH: usize = 4096;
 
-/// Memory for pages of the index.
+/// Size of the index's page cache, in bytes.
 const CACHE: usize = 16 << 20;
 
-/// The list everything stands in: its members are the rows.
+/// The list of all entries. Its members are the rows.
 const ALL: u32 = 0;
 
-/// What was done: everything but the list of what was refused, so most entries need no second row. The number is one that
-/// no list on disk comes to.
+/// The virtual list of successful entries: all but the refused ones, so most entries need no second row. No stored list
+/// reaches this id.
 const DONE: u32 = u32::MAX;
 
 const PLACES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("places");
@@ -53,14 +53,14 @@ const MEMBERS: TableDefinition<'_, (u32, u64), ()> = TableDefinition::new("membe
 const BLOCKS: TableDefinition<'_, (u32, u64), (u32, u64, u64)> = TableDefinition::new("blocks");
 const STATE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("state");
 
-/// Text to look for.
+/// A condition on text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TextMatch {
-    /// All of it.
+    /// An exact match.
     Exactly(String),
-    /// One of these.
+    /// An exact match with any of these.
     OneOf(Vec<String>),
-    /// A part of it, in letters of any case.
+    /// A case-insensitive substring.
     Contains(String),
 }
 
@@ -74,34 +74,34 @@ impl TextMatch {
     }
 }
 
-/// Which entries are asked for. Every condition must hold; without any, all are.
+/// A filter on entries. All conditions must hold; an empty filter matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditFilter {
-    /// One of these was done.
+    /// Matches any of these operations.
     pub operations: Option<Vec<Operation>>,
-    /// To one of these kinds of things.
+    /// Matches any of these resource types.
     pub kinds: Option<Vec<AuditResource>>,
-    /// To which.
+    /// Matches the resource name.
     pub resource: Option<TextMatch>,
-    /// By whom.
+    /// Matches the actor's name.
     pub username: Option<TextMatch>,
-    /// Not before.
+    /// The earliest time, inclusive.
     pub since: Option<Timestamp>,
-    /// Not after.
+    /// The latest time, inclusive.
     pub until: Option<Timestamp>,
-    /// Whether it was done, or refused.
+    /// Whether the action succeeded or was refused.
     pub succeeded: Option<bool>,
-    /// In one of these projects, by scope: one made again under a name has nothing of the one before.
+    /// Matches any of these projects by scope, so a recreated project does not see the entries of its predecessor.
     pub projects: Option<Vec<ScopeId>>,
 }
 
-/// Which come first.
+/// The sort order of entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AuditOrder {
-    /// The newest.
+    /// Descending by position.
     #[default]
     NewestFirst,
-    /// The oldest.
+    /// Ascending by position.
     OldestFirst,
 }
 
@@ -110,22 +110,22 @@ pub enum AuditOrder {
 pub struct AuditPage {
     /// The entries.
     pub entries: Vec<AuditEntry>,
-    /// How many there are in all; as far as was looked when not complete.
+    /// The total number of matches, or the number found so far if the scan is incomplete.
     pub total: u64,
-    /// Whether all that was asked for was looked at.
+    /// Whether all candidate entries were examined.
     pub complete: bool,
 }
 
-/// Where taking in stands.
+/// The progress of indexing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Cursor {
     /// The file, by its first position.
     first: u64,
     /// Bytes of it that were read.
     offset: u64,
-    /// Last position taken in.
+    /// The last position indexed.
     seq: u64,
-    /// Purges up to here had their effect on the files before they were read.
+    /// Purges up to this position were already applied to the files when they were indexed.
     fresh: u64,
 }
 
@@ -156,7 +156,8 @@ fn failed(error: impl std::fmt::Display) -> AuditError {
     AuditError::Index(error.to_string())
 }
 
-/// After a power cut it is open at once, however large it is: the node waits for it.
+/// Begins a write with quick repair, so that even a large index opens at once after a power cut. The node waits for
+/// that.
 fn begin_write(database: &Database) -> Result<redb::WriteTransaction, AuditError> {
     let mut write = database.begin_write().map_err(failed)?;
     write.set_two_phase_commit(true);
@@ -165,7 +166,7 @@ fn begin_write(database: &Database) -> Result<redb::WriteTransaction, AuditError
 }
 
 impl AuditIndex {
-    /// The index of the log in `dir`; opened when it is first needed. Without `sync` a power cut may cost making it again.
+    /// Creates the index of the log in `dir`, opened on first use. Without `sync` a power cut may force a rebuild.
     #[must_use]
     pub const fn new(fs: Arc<dyn FileSystem>, dir: PathBuf, sync: bool) -> Self {
         Self { fs, dir, sync, database: None }
@@ -207,7 +208,7 @@ impl AuditIndex {
         Ok(database)
     }
 
-    /// Throws everything away.
+    /// Discards the index and creates an empty one.
     fn begin_again(&mut self, fresh: u64) -> Result<Arc<Database>, AuditError> {
         self.database = None;
         self.fs.remove_file(&self.path())?;
@@ -218,14 +219,14 @@ impl AuditIndex {
         Ok(database)
     }
 
-    /// Takes in what the log has up to `head` and the index has not. Nobody purges meanwhile.
+    /// Indexes new entries up to `head`. No purge may run concurrently.
     ///
     /// # Errors
-    /// [`AuditError`]; what was taken in stays, and the next call goes on.
+    /// [`AuditError`]; progress is kept, and the next call resumes.
     pub fn catch_up(&mut self, head: u64) -> Result<(), AuditError> {
         let outcome = self.take_in(head);
         if outcome.is_err() {
-            // Opened anew next time: after a failed write nothing works with this one.
+            // Reopen next time: the database handle is unusable after a failed write.
             self.database = None;
         }
         outcome
@@ -250,7 +251,7 @@ impl AuditIndex {
         Ok(())
     }
 
-    /// Whether the files are still those the cursor stands in.
+    /// Whether the cursor is still valid for these files.
     fn goes_on(&self, cursor: Cursor, files: &[Segment]) -> Result<bool, AuditError> {
         if cursor.seq == 0 || files.iter().any(|file| file.first == cursor.seq + 1) {
             return Ok(true);
@@ -295,7 +296,7 @@ impl AuditIndex {
                             }
                         }
                         Ok(Line::Stone(stone)) => cursor.seq = cursor.seq.max(stone.to),
-                        // For verify to find; the others are still worth finding.
+                        // Verification reports a bad line. The other entries are still worth indexing.
                         Err(_) => {}
                     }
                 }
@@ -310,7 +311,7 @@ impl AuditIndex {
         }
     }
 
-    /// Has the rows of files a purge changed follow.
+    /// Reindexes the files that a purge changed.
     fn after_purge(&self, taking: &mut Taking<'_>, entry: &AuditEntry) -> Result<(), AuditError> {
         for signed in super::purge::of_entry(entry) {
             taking.forget(signed.first, signed.to)?;
@@ -328,7 +329,7 @@ impl AuditIndex {
         Ok(())
     }
 
-    /// A reader of what is committed now; none before the first [`AuditIndex::catch_up`].
+    /// Returns a reader of the committed state. Fails before the first [`AuditIndex::catch_up`].
     ///
     /// # Errors
     /// [`AuditError::Index`].

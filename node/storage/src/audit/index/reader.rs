@@ -1,4 +1,4 @@
-//! Answering questions from the index. Reads what was committed at one moment; owns nothing but that view.
+//! Queries on a read snapshot of the index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -15,19 +15,19 @@ use super::taking::REFUSED;
 use super::{ALL, AuditFilter, AuditOrder, AuditPage, BLOCK, DONE, Place, TextMatch, failed};
 use crate::meta::Operation;
 
-/// Most rows looked at for one question.
+/// Maximum rows examined per query.
 const SCAN: usize = 50_000;
 
-/// A list that is walked without looking for a shorter one.
+/// A list up to this length is scanned without searching for a shorter one.
 const SHORT: u64 = 5000;
 
-/// Most entries read from the files for one question that looks into their names.
+/// Maximum entries read from the files per query that filters by resource name.
 const SCAN_READ: usize = 10_000;
 
-/// Most names of users a part of a name may stand for.
+/// Maximum user names that a substring may match.
 const USERS: usize = 1000;
 
-/// What was committed at one moment.
+/// A read snapshot of the index.
 #[derive(Debug)]
 pub struct Reader {
     pub(super) fs: Arc<dyn FileSystem>,
@@ -38,11 +38,11 @@ pub struct Reader {
     pub(super) blocks: ReadOnlyTable<(u32, u64), (u32, u64, u64)>,
 }
 
-/// The lists a condition stands for; `None`: no condition.
+/// The lists that match a condition. `None` means no condition.
 type Lists = Option<BTreeSet<u32>>;
 
 impl Reader {
-    /// A page of what `filter` asks for.
+    /// Returns a page of the entries that match `filter`.
     pub fn page(
         &self,
         filter: &AuditFilter,
@@ -81,7 +81,7 @@ impl Reader {
                 found.complete = false;
                 break;
             }
-            // Thin blocks are read together: seeking the list in each costs more than their members.
+            // Sparse blocks are read together: a seek for each would cost more than reading their members.
             let (mut ends, mut together) = ((block, block), count);
             while rows
                 && !timed
@@ -106,7 +106,7 @@ impl Reader {
         Ok(found)
     }
 
-    /// Looks at one entry: counts it when it fits, and keeps it when it belongs to the page.
+    /// Counts an entry if it matches, and collects it if it falls on the page.
     fn look(
         &self,
         seq: u64,
@@ -231,16 +231,16 @@ impl Reader {
         Ok([types, users, projects, outcomes])
     }
 
-    /// The number of a list; none when nothing stands in it yet.
+    /// Returns the id of a list, or `None` if it has no members yet.
     fn named(&self, name: &str) -> Result<Option<u32>, AuditError> {
         Ok(self.lists.get(name).map_err(failed)?.map(|list| list.value()))
     }
 
-    /// The condition with the fewest entries, and how many it has in each block.
+    /// Returns the condition with the fewest entries, and its count per block.
     fn shortest(&self, conditions: &[Lists; 4]) -> Result<Base, AuditError> {
         let mut best: Option<(u64, Base)> = None;
         for lists in conditions.iter().flatten() {
-            // What was done is nearly everything: not even counted where another list is short.
+            // Nearly all entries are successful, so skip counting them if another list is short.
             if lists.contains(&DONE) && best.as_ref().is_some_and(|(fewest, _)| *fewest <= SHORT) {
                 continue;
             }
@@ -271,7 +271,7 @@ impl Reader {
         Ok(Base { lists, blocks })
     }
 
-    /// How many members of these lists each block has.
+    /// Counts the members of these lists per block.
     fn counts(&self, lists: &[u32]) -> Result<BTreeMap<u64, u64>, AuditError> {
         let mut blocks = BTreeMap::new();
         for list in lists {
@@ -289,7 +289,7 @@ impl Reader {
         Ok(early || filter.until.is_some_and(|until| times.1 > until.0))
     }
 
-    /// The positions from one block to another that stand in any of the lists, in order.
+    /// Returns the positions in a range of blocks that are in any of the lists, in order.
     fn members(&self, lists: &[u32], (first, last): (u64, u64)) -> Result<Vec<u64>, AuditError> {
         if lists == [DONE] {
             let refused = self.members(self.named(REFUSED)?.as_slice(), (first, last))?;
@@ -319,7 +319,7 @@ impl Reader {
         bytes.map(|bytes| postcard::from_bytes(bytes.value()).map_err(failed)).transpose()
     }
 
-    /// Reads an entry; none when a purge took it meanwhile.
+    /// Reads an entry. Returns `None` if a purge has removed it.
     fn entry(&self, seq: u64, place: &Place, looking: &mut Looking) -> Result<Option<AuditEntry>, AuditError> {
         let file = match looking.files.get(&place.first) {
             Some(file) => Arc::clone(file),
@@ -347,18 +347,18 @@ fn open(fs: &dyn FileSystem, dir: &Path, first: u64) -> Result<Option<Arc<dyn Fi
     }
 }
 
-/// The list, or lists, that are walked.
+/// The lists that a query scans.
 struct Base {
     lists: Vec<u32>,
-    /// How many entries of them each block has.
+    /// Their entry count per block.
     blocks: BTreeMap<u64, u64>,
 }
 
-/// Where a walk stands.
+/// The progress of a scan.
 struct Looking {
-    /// Entries that fit.
+    /// Matching entries.
     seen: u64,
-    /// Rows looked at.
+    /// Rows examined.
     looked: usize,
     files: BTreeMap<u64, Arc<dyn File>>,
 }

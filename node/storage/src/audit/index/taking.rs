@@ -1,4 +1,4 @@
-//! Taking entries into the index: rows, lists and counts, in one transaction of the caller's. Owns no state.
+//! Adds entries to the index's rows, lists and counts, within the caller's transaction.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::super::AuditError;
 use super::super::entry::{AuditEntry, AuditOutcome};
 use super::{ALL, BLOCK, BLOCKS, LISTS, MEMBERS, PLACES, Place, failed};
 
-/// How a block changes: by how many members, and the times of those that came.
+/// A change to a block: the difference in members, and the times of the added ones.
 #[derive(Clone, Copy, Debug)]
 struct Change {
     members: i64,
@@ -16,7 +16,7 @@ struct Change {
     newest: u64,
 }
 
-/// One transaction that takes entries in.
+/// An indexing transaction.
 pub(super) struct Taking<'a> {
     places: redb::Table<'a, u64, &'static [u8]>,
     lists: redb::Table<'a, &'static str, u32>,
@@ -40,7 +40,7 @@ impl<'a> Taking<'a> {
         })
     }
 
-    /// The number of a list; a new one for a new name.
+    /// Returns the id of a list, allocating one for a new name.
     fn list(&mut self, name: String) -> Result<u32, AuditError> {
         if let Some(list) = self.known.get(&name) {
             return Ok(*list);

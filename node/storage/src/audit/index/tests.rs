@@ -1,4 +1,4 @@
-//! The index against a walk over all entries: whatever is asked, both have to say the same. Owns no state.
+//! Compares the index with a full scan: both must return the same result for every query.
 
 use proptest::prelude::*;
 use proptest::sample::select;

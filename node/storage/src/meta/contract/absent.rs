@@ -1,4 +1,4 @@
-//! Manifests that others published: known by their records, absent until their bytes come.
+//! Manifests that other sites published: known from their records, and absent until their bytes arrive.
 
 use protocol::Reference;
 use protocol::record::ScopeId;
@@ -64,7 +64,7 @@ async fn a_manifest_of_another_site_is_absent_until_its_bytes_come(site: Site) {
     assert!(site.meta.is_in_project(&digest, &scope).await.unwrap());
     assert!(!site.meta.is_in_project(&digest, &ScopeId([0; 32])).await.unwrap());
     site.sound().await;
-    // What nobody keeps is not taken in, and what goes before it came is wanted no more.
+    // A manifest that is not alive is rejected, and one deleted before it arrives is no longer wanted.
     assert!(!site.meta.receive_manifest(manifest("p/a", "nobody's")).await.unwrap());
     let gone = manifest("p/a", "gone");
     others.sites[0].push(scope, &a, &gone.digest, &pushed(&gone, &[]), "one", at(60)).unwrap();

@@ -60,7 +60,7 @@ async fn repositories_of_a_blob_come_by_name(site: Site) {
     for repo in ["p/c", "p/a", "p/a/b", "p/b"] {
         site.link(repo, "x", 50).await;
     }
-    // Held as a manifest is not linked.
+    // Bytes stored as a manifest are not a linked blob.
     site.published(manifest("p/d", "x")).await;
     let names = |limit| async move {
         let repositories = site.meta.blob_repositories(&blob("x"), limit).await.unwrap();

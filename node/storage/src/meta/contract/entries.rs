@@ -1,4 +1,4 @@
-//! Entries: what is in force, in the order it came to be so, and changes that are done only on what was seen.
+//! Entries: effective values in change order, and amendments that apply only if nothing changed since the read.
 
 use protocol::record::governed::{Member, User};
 use protocol::record::value::{ProjectLife, ProjectSettings, ProjectValue, Value};
@@ -35,7 +35,7 @@ impl Site {
         self.meta.amend(amend).await.unwrap()
     }
 
-    /// On whatever is the last change.
+    /// Amends on top of the latest change.
     async fn amend_now(&self, writes: Vec<Write>) -> AmendOutcome {
         let last = self.entries_after(0).await.last().map_or(0, |entry| entry.at);
         self.amend(last, writes).await
@@ -52,7 +52,7 @@ async fn what_is_in_force_is_told_in_the_order_it_changed(site: Site) {
     assert_eq!(site.amend(2, vec![put(&ann, 3)]).await, AmendOutcome::Done);
     assert_eq!(site.entries_after(0).await, [entry(2, &ben, Some(is(2))), entry(3, &ann, Some(is(3)))]);
     assert_eq!(site.meta.entries(0, 1).await.unwrap(), [entry(2, &ben, Some(is(2)))]);
-    // The same again is no change; a delete is one.
+    // Writing the same value is not a change; a delete is.
     assert_eq!(site.amend(3, vec![put(&ann, 3)]).await, AmendOutcome::Done);
     assert_eq!(site.amend(3, vec![Write::Delete(ben.clone())]).await, AmendOutcome::Done);
     assert_eq!(site.entries_after(3).await, [entry(4, &ben, None)]);
@@ -97,7 +97,7 @@ async fn a_project_is_closed_with_what_is_in_it_and_opened_again(site: Site) {
     assert_eq!(settings(&after), ProjectSettings { reopens, ..settings(&before) });
     assert_eq!(site.amend_now(vec![reopen]).await, AmendOutcome::Unknown, "it is open");
     assert_eq!(site.amend_now(vec![Write::Reopen("q".parse().unwrap())]).await, AmendOutcome::Unknown);
-    // Its tag names what it named; its bytes went with the close, as nobody needed them, unless they are pushed again.
+    // The tag is restored, but the unreferenced bytes were removed on close and must be pushed again.
     assert_eq!(site.published(manifest("p/r", "m")).await, pushed);
 }
 

@@ -1,4 +1,4 @@
-//! Candidates, their judgement and their collection.
+//! GC candidates, their evaluation and their collection.
 
 use super::{Site, act, at, blob, checks, manifest, needed, repository, tag};
 use crate::meta::{Candidate, LinkOf, PublishManifest, Verdict, Waiting};

@@ -1,4 +1,4 @@
-//! The delete hold, through a store over each engine: what it keeps, what ends it, and what comes back.
+//! The delete hold, tested through a store over each engine: retained content, release and restore.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -160,7 +160,7 @@ async fn tags_are_paged_in_the_order_of_bytes(site: Site) {
     let mut push = manifest("p/a", "m");
     push.tags = ["b", "B", "_", "1.0", "10", "1-0", "a"].map(tag).to_vec();
     site.published(push).await;
-    // A neighbour whose name continues this one's.
+    // A repository whose name has this one's as a prefix.
     let mut push = manifest("p/a/b", "m");
     push.tags = vec![tag("A")];
     site.published(push).await;

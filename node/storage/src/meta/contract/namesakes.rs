@@ -1,4 +1,4 @@
-//! Projects that have, or had, one name: what is in one of them is in no other, whoever asks for what.
+//! Projects that share or shared a name: no query may reveal the content of one through another.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ checks! {
 
 const WHOLE: ListingRange = ListingRange { offset: 0, limit: 99 };
 
-/// Whatever can be asked about a repository by its name, as text; the names say which answer differed.
+/// Runs every query by repository name. Each result is text with a label, which identifies a mismatch.
 async fn asked(meta: &Arc<dyn MetaStore>, name: &str, manifest: &Digest, blob: &Digest) -> Vec<(&'static str, String)> {
     let (name, project) = (repository(name), repository(name).project());
     let by_digest = Reference::Digest(*manifest);
@@ -101,7 +101,8 @@ async fn amend(site: &Site, write: Write) {
     assert_eq!(site.meta.amend(amend).await.unwrap(), AmendOutcome::Done);
 }
 
-/// Nothing of the first shows where the second has the name: all answers are those about a repository that never was.
+/// Asserts that the first project is invisible once the second has the name: all results equal those for a repository
+/// that never existed.
 async fn shows_nothing(site: &Site, name: &str, (manifest, layer): (Digest, Digest)) {
     for digest in [layer, blob("loose")] {
         let never = asked(&site.meta, "app/never", &manifest, &digest).await;
@@ -152,7 +153,7 @@ async fn a_project_made_anew_starts_empty(site: Site) {
     close(&site, "app", true).await;
     assert!(site.project("app").await);
     shows_nothing(&site, "app/web", old).await;
-    // What was under way for the first, when it was deleted, comes to nothing.
+    // Operations in flight for the first project when it was deleted have no effect.
     let (digest, root) = (blob("late"), root(b"late"));
     let late = LinkBlob {
         repository: repository("app/web"),
@@ -168,13 +169,13 @@ async fn a_project_made_anew_starts_empty(site: Site) {
     let late = PublishManifest { project: Some(scope), ..manifest("app/web", "late") };
     assert!(matches!(site.publish(late).await, PublishOutcome::NoProject));
     shows_nothing(&site, "app/web", old).await;
-    // The same image pushed again brings nothing back of what was said and pulled.
+    // Pushing the same image again restores none of the old metadata or pulls.
     site.link("app/web", "layer", 50).await;
     site.published(PublishManifest { blobs: vec![needed("layer")], ..manifest("app/web", "image") }).await;
     let view = site.meta.repository(&repository("app/web")).await.unwrap().unwrap();
     assert_eq!((&*view.description, view.manifests, view.tags), ("", 1, 0));
     site.sound().await;
-    // What the first had is collected as its own, and the second keeps what it has.
+    // The first project's content is collected separately, and the second keeps its own.
     let mut freed = 0;
     for candidate in site.due(1000).await {
         let is_old = candidate.link.as_ref().is_some_and(|link| link.project == scope);
@@ -202,7 +203,7 @@ fn pushed(manifest: &PublishManifest) -> ManifestValue {
 async fn what_another_site_pushed_to_a_deleted_project_shows_in_none(site: Site) {
     let (mut others, scope): (Others, ScopeId) = site.among_others().await;
     let held = |name: &str| (LinkOf { repository: repository("p/a"), project: scope }, blob(name));
-    // Away, another site pushes; here the project is deleted, and a public one is made under its name.
+    // A disconnected site pushes, while this one deletes the project and creates a public one with the same name.
     let late = manifest("p/a", "late");
     others.sites[0].push(scope, &repository("p/a"), &late.digest, &pushed(&late), "one", at(50)).unwrap();
     close(&site, "p", true).await;
@@ -223,7 +224,7 @@ async fn what_another_site_pushed_to_a_deleted_project_shows_in_none(site: Site)
 async fn of_two_projects_the_one_without_the_name_shows_nothing(site: Site) {
     site.project("elsewhere").await;
     let (mut others, _) = site.among_others().await;
-    // This site made it later: once they hear of each other, the name means the other's.
+    // This site created its project later, so after they sync the name resolves to the other site's.
     let (name, mine) = ("app".parse().unwrap(), "app/payroll");
     let settings = ProjectSettings::new(at(0), true, false);
     others.sites[0].create_project(&name, [9; 16], settings, "one", at(30)).unwrap();

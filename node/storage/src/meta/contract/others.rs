@@ -1,7 +1,7 @@
-//! Records of other sites: what an engine makes of them is what `protocol` does, whatever comes in which order.
+//! Records from other sites: an engine must interpret them as `protocol` does, in any order of arrival.
 //!
-//! The others are ledgers of `protocol`, the real machines: an operator, who holds the node's own key in a life of its
-//! own and lets sites in and out, and two sites that write what they like.
+//! The other sites are real `protocol` ledgers: an operator, who holds the node's own key in a separate incarnation and
+//! admits and revokes sites, and two sites that write freely.
 
 use std::sync::Arc;
 
@@ -69,7 +69,7 @@ fn grant_of(n: u8, actions: &[GrantAction]) -> Grant {
 impl Others {
     fn new() -> Self {
         let root = tests_author().key();
-        // The seed of the author of the tests.
+        // The seed of the test author.
         let identity = Identity { secret: secret(7), root, grant: RecordId::NONE };
         assert_eq!(identity.secret.key(), root);
         let mut operator = Ledger::open(identity, [], Incarnation(1000));
@@ -96,7 +96,7 @@ impl Others {
     }
 }
 
-/// One ledger hears all that another holds.
+/// Sends all records of one ledger to another.
 fn tell(from: &Ledger, to: &mut Ledger) {
     for held in from.set().iter() {
         to.take(held.record.clone(), held.value.clone(), at(100_000));
@@ -108,7 +108,7 @@ async fn all_of(meta: &dyn MetaStore) -> Vec<StoredRecord> {
     meta.records(None, 100_000).await.unwrap().items
 }
 
-/// The engine and a ledger hear all that the other holds.
+/// Exchanges all records between the engine and a ledger.
 pub(super) async fn meet(meta: &dyn MetaStore, ledger: &mut Ledger) -> Taken {
     let taken = hear(meta, ledger.set().iter().cloned().collect()).await;
     for held in all_of(meta).await {
@@ -127,7 +127,7 @@ fn scope_of(ledger: &Ledger, project: &str) -> Option<ScopeId> {
 }
 
 impl Site {
-    /// A project with the manifests `m` and `n`, the tag `t` at `m`, and others who know of it.
+    /// Creates a project with the manifests `m` and `n` and the tag `t` at `m`, and other sites that know it.
     pub(super) async fn among_others(&self) -> (Others, ScopeId) {
         let mut others = Others::new();
         self.project("p").await;
@@ -162,7 +162,7 @@ async fn a_site_nobody_let_in_is_not_listened_to(site: Site) {
     let identity = Identity { secret: secret(50), root: tests_author().key(), grant: RecordId::NONE };
     let mut stranger = Ledger::open(identity, [], Incarnation(5));
     tell(&others.operator, &mut stranger);
-    // The ledger does not let it write what would be void; a liar has no such scruples.
+    // A ledger refuses to write a void record, so sign it directly, as a malicious site would.
     let value = crate::meta::author::tagged(Some(blob("n")), 0);
     let act = act(50);
     let author = Author::root(secret(50), Arc::new(ground::world::RealEntropy));
@@ -172,7 +172,7 @@ async fn a_site_nobody_let_in_is_not_listened_to(site: Site) {
     let heard = vec![StoredRecord { record: record.clone(), value: Some(value.into()) }];
     assert_eq!(hear(&*site.meta, heard.clone()).await.strangers, [record.id()]);
     assert_eq!((site.names("t").await, all_of(&*site.meta).await.len()), (Some(blob("m")), 6));
-    // Let in by a grant that comes beside it, it is heard; under no grant it says nothing all the same.
+    // With a grant in the same batch the record is stored. It was not written under that grant, so it is still void.
     let grant = grant_of(50, &[]);
     others.operator.grant(&grant, "operator", at(60)).unwrap();
     let heard = heard.into_iter().chain(others.operator.set().iter().cloned()).collect();
@@ -237,7 +237,7 @@ async fn two_sites_push_one_tag_and_someone_chooses(site: Site) {
     site.sound().await;
 }
 
-/// Where the last record of the tests' author stands.
+/// Returns the position of the test author's last record.
 async fn last_place(site: &Site) -> Position {
     let own = all_of(&*site.meta).await.into_iter().filter(|held| held.record.author() == tests_author().key());
     own.max_by_key(|held| held.record.time()).unwrap().record.body().unwrap().position
@@ -249,7 +249,7 @@ async fn two_machines_under_one_key_part_ways(site: Site) {
     site.published(manifest("p/a", "here")).await;
     let said = last_place(&site).await;
     assert_eq!(said.incarnation, place.incarnation);
-    // A copy of its disk went on elsewhere, and said as much.
+    // A copy of its disk kept running elsewhere, and wrote as many records.
     let author = tests_author();
     let mut pen = author.take_up(Default::default());
     (pen.incarnation, pen.seq) = (place.incarnation, place.seq);
@@ -273,7 +273,7 @@ async fn what_a_clock_that_was_ahead_wrote_is_said_again(site: Site) {
     site.published(push).await;
     let deleted = site.meta.delete_tag(&a, &tag("t"), at(90), act(year + 1)).await.unwrap();
     assert_eq!(deleted, DeletedTag::Done(blob("m")));
-    // The clock is right again. Others don't take what is of the future.
+    // The clock is correct again. Peers don't accept future-dated records.
     let tell = async |ledger: &mut Ledger| {
         for held in all_of(&*site.meta).await {
             ledger.take(held.record, held.value, at(1000));
@@ -283,7 +283,7 @@ async fn what_a_clock_that_was_ahead_wrote_is_said_again(site: Site) {
     tell(&mut sites[0]).await;
     let named = |ledger: &Ledger, name: &str| ledger.tagged(scope, &a, &tag(name));
     assert_eq!((named(&sites[0], "ahead"), named(&sites[0], "t")), (None, Some(blob("m"))));
-    // Meanwhile another site said something of a tag that it does not know here.
+    // Meanwhile another site writes a tag without knowing this site's version.
     let a_tag = tag("both");
     let mut both = PublishManifest { act: act(year + 2), ..manifest("p/a", "ahead") };
     both.tags = vec![a_tag.clone()];
@@ -301,7 +301,7 @@ async fn what_a_clock_that_was_ahead_wrote_is_said_again(site: Site) {
     tell(&mut sites[0]).await;
     assert_eq!((named(&sites[0], "ahead"), named(&sites[0], "t")), (Some(blob("ahead")), None));
     assert_eq!((site.names("ahead").await, site.names("t").await), (Some(blob("ahead")), None));
-    // And what is written from now on is of now.
+    // New records carry the current time.
     site.published(manifest("p/a", "later")).await;
     tell(&mut sites[1]).await;
     let later = Topic::manifest(scope, &a, &blob("later"));
@@ -352,7 +352,7 @@ async fn a_manifest_goes_with_the_last_that_names_it(site: Site) {
     assert!(site.serves("m").await);
     assert_eq!(site.meta.deleted_manifest(&a, &blob("m")).await.unwrap(), Some(manifest("p/a", "m").media_type));
     site.sound().await;
-    // Another site deletes the index: that takes along what nothing else keeps, and leaves the rest.
+    // Another site deletes the index, which removes the children that nothing else keeps alive.
     others.sites[0].delete_manifest(scope, &a, &blob("index"), "one", at(50)).unwrap();
     meet(&*site.meta, others.ledger(1)).await;
     assert_eq!((site.serves("index").await, site.serves("m").await, site.serves("n").await), (false, false, true));
@@ -376,7 +376,7 @@ async fn what_a_compromised_site_said_is_taken_back(site: Site) {
     let kept = site.meta.tag_history(&a, &t, 9).await.unwrap();
     assert_eq!(kept.len(), 2, "what it said is kept and shown");
     site.sound().await;
-    // The name is back; the bytes went with the delete and come by a push.
+    // The name is back. The bytes were removed by the delete and must be pushed again.
     assert_eq!(site.names("t").await, None);
     site.published(manifest("p/a", "m")).await;
     assert_eq!(site.names("t").await, Some(blob("m")));
@@ -402,7 +402,7 @@ async fn tags_of_a_project_with_a_home_are_written_there(site: Site) {
     others.sites[0].tag(scope, &a, &t, Some(blob("n")), "home", at(70)).unwrap();
     meet(&*site.meta, others.ledger(1)).await;
     assert_eq!(site.names("t").await, Some(blob("n")));
-    // Open to all again, in a later epoch: what is pushed here is live.
+    // All sites may write again, in a later epoch, so a push here is live.
     others.operator.set_mode(scope, TagMode::Converge, "operator", at(80)).unwrap();
     meet(&*site.meta, others.ledger(0)).await;
     let mut push = manifest("p/a", "m");
@@ -436,12 +436,12 @@ async fn a_project_closed_elsewhere_is_gone_and_comes_back_with_its_tags(site: S
     assert!(site.meta.project(&name).await.unwrap().is_some());
     assert_eq!((site.names("u").await, site.names("t").await), (Some(blob("unseen")), Some(blob("m"))));
     site.sound().await;
-    // Closed by who saw it all: now it goes.
+    // Closed by a site that saw all pushes, so now the content is removed.
     others.sites[0].close_project(scope, "one", at(70)).unwrap();
     meet(&*site.meta, others.ledger(1)).await;
     assert!(!held("unseen").await && !held("m").await);
     site.sound().await;
-    // One made again under the name has nothing of the old one.
+    // A project recreated under the name inherits nothing from the old one.
     assert!(site.project("p").await);
     assert_eq!(site.meta.tags(&repository("p/a"), super::all()).await.unwrap(), None);
     site.sound().await;
@@ -502,7 +502,7 @@ async fn scopes_that_come_to_nothing_cost_pushes_nothing() {
     let redb = Arc::new(Site::redb_engine());
     let site = Site { meta: Arc::clone(&redb) as Arc<dyn MetaStore> };
     let (mut others, _) = site.among_others().await;
-    // Let in, and allowed nothing.
+    // Admitted, but with no rights.
     others.operator.grant(&grant_of(50, &[]), "operator", at(60)).unwrap();
     meet(&*site.meta, &mut others.operator).await;
     let author = Author::root(secret(50), Arc::new(ground::world::RealEntropy));

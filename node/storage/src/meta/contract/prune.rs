@@ -1,4 +1,4 @@
-//! Pruning takes bytes from this site, and nothing from the lists or the quota.
+//! Pruning removes bytes from this site, and changes neither listings nor quota usage.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Random histories over a small world, told to both engines: every answer and every read has to be the same.
+//! Random histories over a small data set, applied to both engines. All results and reads must be equal.
 
 use std::fmt::Debug;
 
@@ -14,14 +14,14 @@ use crate::meta::{
 
 const PROJECTS: [&str; 2] = ["p", "q"];
 const REPOSITORIES: [&str; 4] = ["p/a", "p/b", "p/a/b", "q/a"];
-/// Contents that come as blobs. `mb` comes as a manifest, too.
+/// Contents pushed as blobs. `mb` is also pushed as a manifest.
 const BLOBS: [&str; 4] = ["x", "yy", "zzz", "mb"];
-/// Contents that come as manifests. What each names follows from its content, as in life.
+/// Contents pushed as manifests. As with real ones, the content determines the references.
 const MANIFESTS: [&str; 5] = ["ma", "mb", "mc", "index", "signature"];
 const TAGS: [&str; 3] = ["t", "T", "u"];
 const SETTINGS: [&str; 2] = ["one", "two"];
 
-/// One intent; numbers choose from the world above.
+/// One intent. The numbers index the constants above.
 #[derive(Clone, Debug)]
 enum Step {
     Setting(usize, u8),
@@ -67,7 +67,7 @@ enum Step {
         until: u64,
         more: u64,
     },
-    /// The n-th candidate that is due then, or one made up.
+    /// The n-th candidate due at that time, or a made-up one.
     Collect {
         now: u64,
         nth: usize,
@@ -139,7 +139,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A manifest of the world.
+/// Builds one of the test manifests.
 fn publish(repo: usize, which: usize, tags: &[usize], sparse: bool, lie: bool, now: u64) -> PublishManifest {
     let mut publish = manifest(REPOSITORIES[repo], MANIFESTS[which]);
     publish.tags = tags.iter().map(|n| tag(TAGS[*n])).collect();
@@ -160,7 +160,7 @@ fn publish(repo: usize, which: usize, tags: &[usize], sparse: bool, lie: bool, n
     publish
 }
 
-/// An answer as text, to be compared.
+/// Formats a result as text for comparison.
 async fn told<T: Debug>(answer: Answer<'_, T>) -> String {
     let answer: Result<T, MetaError> = answer.await;
     match answer {
@@ -264,7 +264,7 @@ async fn collect(meta: &dyn MetaStore, candidate: &super::Candidate, now: u64) -
     format!("{candidate:?} {done}")
 }
 
-/// Everything the engine tells of itself.
+/// Returns the engine's observable state.
 async fn state(meta: &dyn MetaStore) -> Vec<String> {
     let (whole, small) = (|| Page { after: None, limit: 99 }, || Page { after: Some("p/a".into()), limit: 1 });
     let mut told_all = vec![

@@ -1,4 +1,4 @@
-//! Records: what intents write, and that the rows are what the records say.
+//! The records that intents write, and the consistency of rows with them.
 
 use protocol::record::value::{ProjectLife, Value};
 use protocol::record::{RecordId, RecordKind, ScopeId, StoredRecord, UnverifiedRecord};
@@ -27,7 +27,7 @@ impl Site {
         all.items
     }
 
-    /// The kinds of the records written since there were so many, in the order of writing.
+    /// Returns the kinds of the records after the first `before`, in write order.
     async fn written_since(&self, before: usize) -> Vec<String> {
         let mut records = self.records().await;
         records.sort_by_key(|held| held.record.body().unwrap().position.seq);

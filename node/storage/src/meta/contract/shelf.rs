@@ -1,4 +1,4 @@
-//! Listings for people: numbers, orders, counts, pulls, and what goes with a repository.
+//! User-facing listings: ids, ordering, counts, pulls, and the effects of deleting a repository.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ impl Site {
         self.published(push).await
     }
 
-    /// The digests on the shelf of a repository, and how many there are.
+    /// Returns the digests in a repository's artifact listing, and their total.
     async fn shelf(&self, repo: &str, slice: ListingRange) -> (Vec<Digest>, u64) {
         let found = self.meta.artifacts(&repository(repo), ArtifactOrder::Newest, slice).await.unwrap().unwrap();
         (found.items.iter().map(|artifact| artifact.digest).collect(), found.total)
@@ -66,10 +66,10 @@ async fn numbers_are_given_once_and_never_again(site: Site) {
     assert_eq!(Some(artifact.clone()), site.meta.artifact(&a, &Reference::Digest(digest)).await.unwrap());
     let t = site.meta.tags_of(&a, &digest, 9).await.unwrap();
     let mut seen = vec![first.id, artifact.id, t[0].id];
-    // Pushed again, it is the same.
+    // Pushing it again changes nothing.
     site.push("p/a", "m", &["t"], 20).await;
     assert_eq!(site.meta.artifact(&a, &Reference::Digest(digest)).await.unwrap(), Some(artifact));
-    // Removed and made again, it is another.
+    // A deleted and recreated repository is a new one.
     delete_in_steps(&*site.meta, &a, 9, at(90), &act(30)).await.unwrap();
     assert_eq!(site.meta.repository_by_id(first.id).await.unwrap(), None);
     site.push("p/a", "m", &["t"], 40).await;
@@ -92,7 +92,7 @@ async fn artifacts_that_stand_for_themselves_are_listed_newest_first(site: Site)
     let mut signature = manifest("p/a", "signature");
     (signature.subject, signature.tags, signature.act) = (Some(m), vec![tag("sig")], act(40));
     site.published(signature).await;
-    // A neighbour whose name continues this one's.
+    // A repository whose name has this one's as a prefix.
     site.push("p/a/b", "m", &[], 50).await;
     assert_eq!(
         site.shelf("p/a", WHOLE).await,
@@ -106,12 +106,12 @@ async fn artifacts_that_stand_for_themselves_are_listed_newest_first(site: Site)
     assert!(every.items.is_sorted_by_key(|artifact| artifact.digest.to_key()));
     let view = site.meta.repository(&a).await.unwrap().unwrap();
     assert_eq!((view.artifacts, view.manifests, view.tags), (2, 4, 2));
-    // A tag puts the child on the shelf where it was pushed, and takes it away with it.
+    // A tag lists the child at its push position, and deleting the tag unlists it.
     site.push("p/a", "n", &["n"], 60).await;
     assert_eq!(site.shelf("p/a", WHOLE).await, (vec![index, n, m], 3));
     site.meta.delete_tag(&a, &tag("n"), at(90), act(70)).await.unwrap();
     assert_eq!(site.shelf("p/a", WHOLE).await, (vec![index, m], 2));
-    // So does the end of what named it.
+    // Deleting its parent also lists it.
     site.meta.delete_manifest(&a, &index, at(90), act(80)).await.unwrap();
     assert_eq!(site.shelf("p/a", WHOLE).await, (vec![n, m], 2));
     site.sound_rows().await;
@@ -187,7 +187,7 @@ async fn repositories_are_found_by_a_part_of_their_name(site: Site) {
     repositories_are_found_in_any_order(&*site.meta).await;
 }
 
-/// Wants what ends so.
+/// A filter that matches names by suffix.
 #[derive(Debug)]
 struct Ends(&'static str);
 
@@ -249,7 +249,7 @@ async fn pulls_are_added_to_what_is_there(site: Site) {
     assert_eq!(artifact.pulled, Some(at(50)));
     let tags = site.meta.shown_tags(&a, WHOLE).await.unwrap().unwrap();
     assert_eq!(tags.items.iter().map(|tag| tag.pulled).collect::<Vec<_>>(), [Some(at(50)), None]);
-    // A push of the same leaves what was noted.
+    // Pushing the same manifest again keeps the recorded pulls.
     site.push("p/a", "m", &["t"], 60).await;
     let artifact = site.meta.artifact(&a, &Reference::Tag(tag("t"))).await.unwrap().unwrap();
     assert_eq!((artifact.pulled, artifact.pushed), (Some(at(50)), at(10)));

@@ -1,4 +1,4 @@
-//! The engine as it is asked: each method of the contract, under the one lock. Owns no state.
+//! The in-memory engine's trait implementation. Each method runs under the one lock.
 
 use std::collections::BTreeMap;
 use std::future::ready;

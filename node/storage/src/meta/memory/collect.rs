@@ -1,4 +1,4 @@
-//! How the engine that forgets lets go of bytes: at once when they are unlinked, or when a candidate's turn comes.
+//! Blob unlinking and garbage collection in the in-memory engine.
 
 use std::collections::BTreeSet;
 
@@ -83,7 +83,7 @@ impl State {
         waiting
     }
 
-    /// Whether a manifest anywhere needs bytes, or is made of them.
+    /// Whether any manifest pins this digest or has it as its own.
     pub(super) fn is_needed(&self, digest: &Digest) -> bool {
         self.repositories.values().any(|content| {
             let is_pinned = content.links.contains_key(digest) && content.pinned_by(digest).is_some();

@@ -1,4 +1,4 @@
-//! Entries of the engine that forgets: after each change all of them are found out anew and held against what was.
+//! Entries in the in-memory engine. After each change all are recomputed and compared with the previous ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +36,7 @@ impl Entries {
 }
 
 impl State {
-    /// Notes what is in force since.
+    /// Recomputes the entries and records those that changed.
     pub(super) fn note_entries(&mut self) {
         let governed = self.records.iter().filter_map(|held| Topic::of(&held.record));
         let mut topics: BTreeSet<Topic> = governed.filter(|topic| has_entry(topic.kind)).collect();

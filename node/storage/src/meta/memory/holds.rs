@@ -1,4 +1,4 @@
-//! The delete hold in the engine that forgets; see [`crate::meta::holds`].
+//! The delete hold in the in-memory engine; see [`crate::meta::holds`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::meta::closed::ClosedProject;
 use crate::meta::holds::{HoldParts, HoldStore, ManifestHold, by_retention, hold_key};
 use crate::meta::{Act, Answer, EventDetail, LinkOf, MetaError, TagVersion};
 
-/// All holds by their keys, and what the live tags named after the last change.
+/// All holds by key, and the targets of the live tags after the last change.
 #[derive(Debug, Default)]
 pub(super) struct Holds {
     all: BTreeMap<Vec<u8>, (ManifestHold, HoldParts)>,
@@ -31,7 +31,7 @@ impl Holds {
 }
 
 impl State {
-    /// The heads of the tags of a project; of each tag the `most` greatest.
+    /// Returns the `most` greatest heads of each tag of a project.
     fn tag_heads(&self, scope: ScopeId, most: usize) -> Vec<(RepositoryName, Tag, TagVersion)> {
         let mut found = Vec::new();
         for (repository, tag) in self.records.keys(&scope, RecordKind::TAG).iter().filter_map(|key| key.as_tag()) {
@@ -42,7 +42,7 @@ impl State {
         found
     }
 
-    /// Notes which stored manifests lost a tag.
+    /// Records which stored manifests lost a tag.
     pub(super) fn note_untagged(&mut self, due: Timestamp) {
         if !holds_deletes(&self.trust, self.author.key()) {
             return;
@@ -63,7 +63,7 @@ impl State {
         self.holds.tagged = tagged;
     }
 
-    /// Deletes a manifest without tags, by a record that says that a retention rule did it.
+    /// Deletes an untagged manifest with a record that attributes the delete to a retention rule.
     pub(super) fn delete_by_retention(
         &mut self,
         repository: &RepositoryName,
@@ -104,7 +104,7 @@ impl State {
         self.holds.all.insert(hold.key(), (hold, HoldParts { manifest: manifest.stored.bytes.to_vec(), blobs }));
     }
 
-    /// Puts back what is on hold and alive.
+    /// Restores held manifests that are alive again.
     pub(super) fn restore_held(&mut self, due: Timestamp) {
         let mut held: Vec<_> = self.holds.all.values().cloned().collect();
         held.sort_by_key(|(hold, _)| hold.size);

@@ -1,8 +1,8 @@
-//! An engine that forgets: all state under one mutex, for tests of what stands above, and to hold the embedded engine
-//! against in the contract suite.
+//! An in-memory engine with all state under one mutex, for tests of higher layers and as the reference for the embedded
+//! engine in the contract suite.
 //!
-//! Owns everything it knows; a crash, like a drop, loses all of it. Written to be obviously right: what can be found
-//! out by looking at everything is not kept. So projects and tags are found out from the records at each question.
+//! A crash or a drop loses everything. It is written to be obviously correct and stores nothing that a full scan can
+//! compute, so each query derives projects and tags from the records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
@@ -33,7 +33,7 @@ mod records;
 mod remote;
 mod shelf;
 
-/// The engine. Cheap to clone; all clones are the same one.
+/// The in-memory engine. Cheap to clone; all clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryMeta(Arc<Mutex<State>>);
 
@@ -42,18 +42,18 @@ struct State {
     author: Author,
     pen: Pen,
     records: RecordSet,
-    /// In the order in which they came.
+    /// Record ids in arrival order.
     arrived: Vec<RecordId>,
-    /// Counts records that came.
+    /// Counts the records that arrived.
     commits: watch::Sender<u64>,
     trust: MeshTrust,
     view: View<MemoryViewStore>,
     settings: BTreeMap<&'static str, Vec<u8>>,
-    /// What is in repositories, each of one project, whatever that project's name means.
+    /// The content of each repository, by project scope, even if the project has lost its name.
     repositories: BTreeMap<LinkOf, Repository>,
-    /// Those something was pushed to.
+    /// Repositories that received a push.
     known: BTreeMap<LinkOf, shelf::Known>,
-    /// The last number given to a repository, an artifact or a tag.
+    /// The last id given to a repository, an artifact or a tag.
     ids: u32,
     remote: remote::RemoteState,
     held: BTreeMap<Digest, Held>,
@@ -63,7 +63,7 @@ struct State {
     next_event: u64,
     entries: entries::Entries,
     local: BTreeMap<String, Vec<u8>>,
-    /// What the next links and local writes answer instead of being done, for tests.
+    /// Injected errors for the next links and local writes, for tests.
     refusals: Vec<MetaError>,
 }
 
@@ -98,7 +98,7 @@ impl Default for State {
     }
 }
 
-/// Numbers that differ and are the same in every run: an engine that forgets has no secrets.
+/// A deterministic source of distinct numbers. The in-memory engine has no secrets.
 #[derive(Debug, Default)]
 struct Counted(AtomicU64);
 
@@ -109,7 +109,7 @@ impl Entropy for Counted {
     }
 }
 
-/// An author anyone could be, the same one each time.
+/// Returns a fixed author whose key is not secret.
 pub fn nobody() -> Author {
     Author::root(NodeSecret::from_seed([7; 32]), Arc::new(Counted::default()))
 }
@@ -137,7 +137,7 @@ struct Manifest {
 #[derive(Debug)]
 struct Held {
     row: BlobRow,
-    /// Not to be let go of before: something that named it was deleted.
+    /// The earliest time of removal, set when a manifest that referenced it was deleted.
     keep: Timestamp,
 }
 
@@ -152,7 +152,7 @@ impl Repository {
 }
 
 impl State {
-    /// The repository of the project that has its name now, there or not.
+    /// Resolves a repository name in the project that now has the name. The repository need not exist.
     fn named(&self, name: &RepositoryName) -> Option<LinkOf> {
         Some(LinkOf { repository: name.clone(), project: self.scope(&name.project())? })
     }
@@ -165,7 +165,7 @@ impl State {
         self.known.get(&self.named(name)?)
     }
 
-    /// The repositories that are found by name, in the order of names.
+    /// Lists the repositories that are reachable by name, in name order.
     fn known_names(&self) -> Vec<RepositoryName> {
         let is_named = |at: &&LinkOf| self.scope(&at.repository.project()) == Some(at.project);
         self.known.keys().filter(is_named).map(|at| at.repository.clone()).collect()
@@ -207,7 +207,7 @@ impl State {
         held.row.clone()
     }
 
-    /// Keeps bytes until `due` if nobody holds them any more.
+    /// Retains bytes until `due` if no repository holds them any more.
     fn orphan(&mut self, digest: &Digest, due: Timestamp) {
         if self.is_held(digest) {
             return;
@@ -222,7 +222,7 @@ impl State {
         }
     }
 
-    /// Ends the leases of blobs that a manifest names from now on.
+    /// Ends the leases of blobs that a manifest now references.
     fn end_leases(&mut self, at: &LinkOf, blobs: &BTreeSet<Digest>) {
         let Some(repository) = self.repositories.get_mut(at) else { return };
         for digest in blobs {
@@ -240,7 +240,7 @@ impl State {
     }
 }
 
-/// Cuts a page out of everything, given in order with the names to page by.
+/// Returns one page of a sorted iterator of names and items.
 fn page<T>(all: impl Iterator<Item = (String, T)>, page: &Page) -> Listing<T> {
     page_while(all, page, |_| true)
 }
@@ -263,7 +263,7 @@ impl MemoryMeta {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lets the next links and writes of local values fail, one with each of these.
+    /// Makes the next links and local writes fail, one with each of these errors.
     #[cfg(any(test, feature = "testing"))]
     pub fn refuse(&self, errors: impl IntoIterator<Item = MetaError>) {
         self.state().refusals.extend(errors);

@@ -1,4 +1,4 @@
-//! How the engine that forgets takes a manifest: what is against it, what it costs, and what it changes.
+//! Publishing a manifest in the in-memory engine: validation, quota and state changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +43,7 @@ impl State {
         })
     }
 
-    /// What is published in a project, with its length.
+    /// Returns the digests published in a project, with their lengths.
     pub(super) fn published(&self, project: &ProjectName) -> BTreeMap<Digest, u64> {
         let (mut published, scope) = (BTreeMap::new(), self.scope(project));
         for (_, content) in self.repositories.iter().filter(|(at, _)| Some(at.project) == scope) {
@@ -129,7 +129,7 @@ impl State {
         Ok(PublishOutcome::Done { created })
     }
 
-    /// Keeps a manifest itself; whether the repository did not hold it before.
+    /// Stores the manifest itself. Returns whether it is new to the repository.
     pub(super) fn keep(&mut self, place: &LinkOf, publish: &PublishManifest) -> bool {
         let (digest, at) = (publish.digest, publish.act.at);
         let size = publish.bytes.len() as u64;

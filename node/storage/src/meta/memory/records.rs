@@ -1,4 +1,4 @@
-//! What the engine that forgets knows by its records: all of it found out from the view at each question.
+//! The record-derived state of the in-memory engine, computed from the view for each query.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ fn told(error: MalformedRecord) -> MetaError {
 }
 
 impl State {
-    /// The scope that the name of a project means.
+    /// Returns the scope that a project name resolves to.
     pub(super) fn scope(&self, name: &ProjectName) -> Option<ScopeId> {
         self.view.named(name).meant()
     }
@@ -32,12 +32,12 @@ impl State {
         heads.filter_map(|id| self.records.get(&id)).collect()
     }
 
-    /// The epoch to write tags under; the site where alone they are written, when there is one.
+    /// Returns the era for writing tags, or the home site's name if only that site may write them.
     pub(super) fn tagging(&self, scope: ScopeId) -> Result<Era, String> {
         self.author.era(self.view.tag_mode(&self.records, &scope))
     }
 
-    /// What the live version of a topic says.
+    /// Returns the value of a topic's live version.
     fn says(&self, topic: &Topic) -> Option<Value> {
         self.read(topic, &self.view.topic(topic).live?)
     }
@@ -150,7 +150,7 @@ impl State {
         self.commits.send_modify(|commits| *commits += 1);
     }
 
-    /// Scopes that are bound to a name, with it.
+    /// Lists the scopes that are bound to a name, each with its name.
     pub(super) fn bound_scopes(&self) -> Vec<(ProjectName, ScopeId)> {
         let scopes: BTreeSet<ScopeId> = self.records.iter().map(|held| held.record.scope()).collect();
         let mut bound: Vec<_> =
@@ -171,7 +171,7 @@ impl State {
         }
     }
 
-    /// The manifests of a repository that something keeps.
+    /// Returns the live manifests of a repository.
     pub(super) fn pinned(&self, at: &LinkOf) -> BTreeSet<Digest> {
         let name = at.repository.project();
         let is_held = self.view.facts(&at.project).name.as_ref() == Some(&name)
@@ -182,7 +182,7 @@ impl State {
         self.view.pinned(&self.records, &at.project, &at.repository).into_keys().collect()
     }
 
-    /// Manifests that something keeps and that have no bytes here, of the projects that have their names.
+    /// Returns the live manifests without bytes here, in projects that have their names.
     pub(super) fn absent(&self) -> BTreeSet<(RepositoryName, Digest)> {
         let mut absent = BTreeSet::new();
         for project in self.project_names().iter().filter_map(|name| self.scope(name)) {
@@ -206,7 +206,7 @@ impl State {
         claims.flatten().collect()
     }
 
-    /// Removes every manifest that nothing keeps, and puts back what is on hold and alive.
+    /// Removes dead manifests, and restores held ones that are alive again.
     fn drop_dead(&mut self, due: Timestamp, is_local_act: bool) {
         self.note_untagged(due);
         let places: Vec<LinkOf> = self.repositories.keys().cloned().collect();
@@ -241,7 +241,7 @@ impl State {
         Some(StoredProject { name: project.name, public, sparse, created })
     }
 
-    /// The names of all projects there are.
+    /// Returns the names of all projects.
     pub(super) fn project_names(&self) -> BTreeSet<ProjectName> {
         let names: BTreeSet<_> = self.records.scopes().filter_map(|scope| self.view.facts(&scope).name).collect();
         names.into_iter().filter(|name| self.scope(name).is_some()).collect()
@@ -257,7 +257,7 @@ impl State {
         Ok(true)
     }
 
-    /// The tags of a repository, and what they name.
+    /// Returns the tags of a repository and their targets.
     pub(super) fn tags(&self, name: &RepositoryName) -> BTreeMap<Tag, Digest> {
         let Some(scope) = self.scope(&name.project()) else { return BTreeMap::new() };
         let keys = self.records.keys(&scope, RecordKind::TAG).into_iter();
@@ -395,7 +395,7 @@ impl State {
         Ok(DeletedManifest::Done { tags, kept_by: self.named_by(name, digest) })
     }
 
-    /// The least of the manifests that are alive and name this one.
+    /// Returns the live parent with the lowest digest.
     pub(super) fn named_by(&self, name: &RepositoryName, digest: &Digest) -> Option<Digest> {
         self.parents_of(name, digest).pop_first()
     }
@@ -404,7 +404,7 @@ impl State {
         self.scope(&name.project()).into_iter().flat_map(|scope| self.parents(scope, name, digest)).collect()
     }
 
-    /// Manifests that nobody would miss, and when each was last pushed.
+    /// Returns the unreferenced manifests, each with its last push time.
     pub(super) fn untagged(&self, name: &RepositoryName) -> Vec<(Digest, Timestamp)> {
         let Some(at) = self.named(name) else { return Vec::new() };
         let (alive, scope) = (self.pinned(&at), at.project);
@@ -435,7 +435,7 @@ impl State {
             .collect()
     }
 
-    /// The manifests that are alive and name this one.
+    /// Returns the live manifests that reference this one.
     pub(super) fn parents(&self, scope: ScopeId, name: &RepositoryName, digest: &Digest) -> BTreeSet<Digest> {
         let alive = self.view.pinned(&self.records, &scope, name).into_iter();
         let names_it = |parent: &Digest, described: Option<RecordId>| {

@@ -1,4 +1,4 @@
-//! Remote manifests in the in-memory engine: found anew from all records after each change.
+//! Remote manifests in the in-memory engine, recomputed from all records after each change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,14 +14,14 @@ use crate::meta::{
     Answer, ArtifactView, ImageChanges, LinkOf, Listing, ManifestLocation, RecordedBlob, RemoteManifests,
 };
 
-/// What can't be found from the records.
+/// State that can't be derived from the records.
 #[derive(Debug, Default)]
 pub(super) struct RemoteState {
     /// The number of each remote manifest, when it was pushed, and its size without children.
     pub(super) listed: BTreeMap<(LinkOf, Digest), (u32, Timestamp, u64)>,
     /// The manifest whose record is being written by a push.
     pub(super) pushing: Option<Digest>,
-    /// Each stored image with the number of its sound blobs, when changes were last taken.
+    /// Each stored image with its number of intact blobs, as of the last time changes were taken.
     images: BTreeSet<(RepositoryName, Digest, usize)>,
 }
 
@@ -44,7 +44,7 @@ impl State {
         self.repositories.get(at).is_some_and(|content| content.manifests.contains_key(digest))
     }
 
-    /// Numbers new remote manifests, and forgets those that are gone.
+    /// Assigns ids to new remote manifests, and drops those that are gone.
     pub(super) fn list_remote(&mut self) {
         let mut before = std::mem::take(&mut self.remote.listed);
         for (_, project) in self.bound_scopes() {
@@ -118,7 +118,7 @@ impl State {
         stored.or_else(|| self.remote_views(name).into_iter().find(|view| view.digest == *digest))
     }
 
-    /// What a project is charged for each digest: the stored length, or else the least that a record claims.
+    /// Returns a project's charge for each digest: the stored length, or else the lowest that a record claims.
     pub(super) fn charged(&self, name: &ProjectName) -> BTreeMap<Digest, u64> {
         let mut charged = BTreeMap::<Digest, u64>::new();
         let Some(project) = self.scope(name) else { return charged };

@@ -1,5 +1,5 @@
-//! What listings show, for the engine that forgets: found out by looking at everything, but for the numbers, which are
-//! given out in the order in which things come.
+//! Listings in the in-memory engine. All are computed by full scans, except the ids, which are assigned in arrival
+//! order.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::meta::{
     ListingRange, ManifestPulls, MetaError, RepositoryKey, RepositoryOrder, RepositoryView, TagView, author,
 };
 
-/// What is known of a repository beside what is in it.
+/// A repository's metadata, apart from its content.
 #[derive(Debug)]
 pub(super) struct Known {
     id: u32,
@@ -23,7 +23,7 @@ pub(super) struct Known {
     description: String,
     pulls: u64,
     pulled: Option<Timestamp>,
-    /// The numbers of its tags, and when each was last pulled.
+    /// The id and last pull time of each tag.
     tags: BTreeMap<Tag, (u32, Option<Timestamp>)>,
 }
 
@@ -33,7 +33,7 @@ impl Known {
     }
 }
 
-/// A part of everything.
+/// Returns one page of a full list.
 fn slice<T>(all: Vec<T>, slice: ListingRange) -> CountedPage<T> {
     let total = all.len() as u64;
     let offset = usize::try_from(slice.offset).unwrap_or(usize::MAX);
@@ -46,7 +46,7 @@ impl State {
         self.ids
     }
 
-    /// Notes that something was pushed to a repository.
+    /// Registers a repository that received a push.
     pub(super) fn note_repository(&mut self, place: &LinkOf, at: Timestamp) {
         if !self.known.contains_key(place) {
             let (id, description, tags) = (self.next_id(), String::new(), BTreeMap::new());
@@ -55,7 +55,7 @@ impl State {
         }
     }
 
-    /// Notes that a manifest came to it.
+    /// Updates a repository's times after a manifest was added.
     pub(super) fn touch(&mut self, place: &LinkOf, at: Timestamp) {
         if let Some(known) = self.known.get_mut(place) {
             known.updated = known.updated.max(at);
@@ -65,8 +65,7 @@ impl State {
         }
     }
 
-    /// Gives tags that are new their numbers, and makes the repositories known that they are in; forgets those that are
-    /// gone.
+    /// Assigns ids to new tags, registers their repositories, and drops tags that are gone.
     pub(super) fn number_tags(&mut self) {
         for (project, scope) in self.bound_scopes() {
             if !self.view.held_under(&self.records, &project).contains(&scope) {
@@ -95,7 +94,7 @@ impl State {
         self.list_remote();
     }
 
-    /// What a tag names, and the time of the record that says so.
+    /// Returns a tag's target and the time of its live record.
     pub(super) fn tag_since(&self, at: &LinkOf, tag: &Tag) -> Option<(Digest, Timestamp)> {
         let topic = Topic::tag(at.project, &at.repository, tag);
         let held = self.records.get(&self.view.topic(&topic).live?)?;
@@ -115,7 +114,7 @@ impl State {
         numbers.filter_map(view).collect()
     }
 
-    /// Whether a manifest stands for itself.
+    /// Whether a manifest is listed as a top-level artifact.
     fn stands(&self, name: &RepositoryName, manifest: &ArtifactView) -> bool {
         let digest = &manifest.digest;
         let is_tagged = || self.tags(name).values().any(|named| named == digest);

@@ -1,7 +1,7 @@
-//! The file under the database, through the seam of the disk.
+//! The database's storage backend, on top of the file system trait.
 //!
-//! Owns the open file. What a crash loses is decided here: nothing before the last [`StorageBackend::sync_data`] that
-//! returned, anything after it.
+//! Owns the open file. A crash loses nothing written before the last [`StorageBackend::sync_data`] that returned, and
+//! may lose anything after it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,17 +12,17 @@ use ground::cost::Mutex;
 use protocol::seam::{Access, File, FileSystem};
 use redb::StorageBackend;
 
-/// Opens the database file, which is there, and makes its name durable.
+/// Opens the existing database file and makes its directory entry durable.
 pub(super) fn open_file(fs: &dyn FileSystem, path: &Path, sync: bool) -> io::Result<Arc<dyn File>> {
     let file = fs.open(path, Access::Write)?;
     if sync {
-        // A crash may have come between the moment it got its name and the sync of that.
+        // A crash may have occurred between the rename and its directory sync.
         fs.sync_dir(parent(path))?;
     }
     Ok(file)
 }
 
-/// The directory a file stands in.
+/// Returns the directory of a file.
 pub(super) fn parent(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
@@ -46,16 +46,16 @@ fn read_exact_at(file: &dyn File, mut offset: u64, mut out: &mut [u8]) -> io::Re
     Ok(())
 }
 
-/// What ended the use of an [`OnDisk`].
+/// The failure that ended the use of an [`OnDisk`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// A write found no room. What was synced before is as certain as it was: the file may be opened again.
+    /// A write found the disk full. Data synced earlier is still durable, so the file may be reopened.
     NoRoom,
     /// A sync failed, or a write did for another reason: nothing is certain until a restart.
     Failed,
 }
 
-/// How an [`OnDisk`] ended, if it did. Kept by whoever may open the file again.
+/// The failure state of an [`OnDisk`], shared with the code that may reopen the file.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fate(Arc<OnceLock<End>>);
 
@@ -71,18 +71,18 @@ impl Fate {
 pub(crate) struct OnDisk {
     file: Arc<dyn File>,
     sync: bool,
-    /// Once a write or sync failed, nothing is written and nothing synced, whatever the engine tries.
+    /// After a failed write or sync, rejects all further writes and syncs.
     fate: Fate,
 }
 
 impl OnDisk {
-    /// A database in `file`. Without `sync` nothing survives a power cut for sure (tests, throw-away nodes, and
-    /// snapshots, which are synced once at their end).
+    /// Creates a backend over `file`. Without `sync`, nothing is guaranteed to survive a power cut (for tests,
+    /// throw-away nodes, and snapshots, which are synced once at their end).
     pub(crate) fn new(file: Arc<dyn File>, sync: bool) -> Self {
         Self { file, sync, fate: Fate::default() }
     }
 
-    /// Where it will be seen how this one ended.
+    /// Returns a handle to its failure state.
     pub(super) fn fate(&self) -> Fate {
         self.fate.clone()
     }
@@ -111,8 +111,8 @@ impl StorageBackend for OnDisk {
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         read_exact_at(&*self.file, offset, out)?;
-        // Looked at after the read: a transaction that outlives the failure must not see pages that the database
-        // opened after it has used again.
+        // Check after the read: a transaction that outlives the failure must not see pages that the reopened database
+        // has reused.
         self.ended()
     }
 
@@ -125,7 +125,7 @@ impl StorageBackend for OnDisk {
         if !self.sync {
             return Ok(());
         }
-        // For whatever reason, also for want of room: what a failed sync leaves behind nobody knows.
+        // Any failed sync, even on a full disk, leaves the file in an unknown state.
         self.file.sync().inspect_err(|_| {
             let _ = self.fate.0.set(End::Failed);
         })
@@ -139,8 +139,8 @@ impl StorageBackend for OnDisk {
 /// A page of [`Frozen`].
 const PAGE: usize = 4096;
 
-/// A view of the file that keeps every write in memory: the database recovers in it after a failed write, and what is on
-/// the disk stays as it is for the restart.
+/// A view of the file that keeps all writes in memory. After a failed write the database recovers in it, and the file
+/// stays untouched for the restart.
 #[derive(Debug)]
 pub(super) struct Frozen {
     file: Arc<dyn File>,
@@ -151,7 +151,7 @@ pub(super) struct Frozen {
 struct Over {
     /// Length as the database sees it.
     len: u64,
-    /// From here on the file is not looked at: it was cut there, or ends there.
+    /// The offset beyond which the file is ignored, because it was truncated or ends there.
     base: u64,
     pages: BTreeMap<u64, Box<[u8; PAGE]>>,
 }
@@ -167,7 +167,7 @@ impl Frozen {
         self.over.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A page as the file has it.
+    /// Reads a page from the underlying file.
     fn base(&self, page: u64, base: u64) -> io::Result<Box<[u8; PAGE]>> {
         let mut content = Box::new([0; PAGE]);
         let start = page * PAGE as u64;

@@ -1,7 +1,8 @@
-//! Content that records name and that may be only at other sites: charged to the quota, and found by its digest.
+//! Claims: content that records reference and that may exist only at other sites, charged to the quota and indexed by
+//! digest.
 //!
 //! A row counts the manifests of one repository that claim a digest with one length, so a shared layer takes one row. A
-//! project is charged the least length claimed for a digest, and the real one once the bytes are stored here.
+//! project is charged the lowest length claimed for a digest, and the real one once the bytes are stored here.
 
 use protocol::Digest;
 use protocol::record::value::{ManifestValue, Value};
@@ -37,7 +38,7 @@ pub(super) fn manifest_value(held: &StoredRecord) -> Option<ManifestValue> {
 }
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
-    /// From the table of claims: what a project is charged for content that is not stored here.
+    /// Reads from the claims table a project's charge for content that is not stored here.
     pub(super) fn remote_bytes(&self, project: ProjectNumber) -> Result<u64, Failure> {
         Ok(u64::try_from(self.get::<u128>(&project.key())?.unwrap_or_default()).unwrap_or(u64::MAX))
     }
@@ -72,7 +73,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
 }
 
 impl Writing<'_> {
-    /// Adds the claims of a manifest's record, or takes them back.
+    /// Adds or removes the claims of a manifest's record.
     pub(super) fn set_claims(
         &mut self,
         at: &StoredRepository,

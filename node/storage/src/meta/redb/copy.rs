@@ -14,7 +14,7 @@ use super::failure::Failure;
 use super::tables::{self, Definition, View};
 use crate::meta::{BlobRow, MetaError};
 
-/// Pages kept in memory: everything is read once, in order.
+/// Page cache size. Everything is read once, in order.
 const CACHE: usize = 8 * 1024 * 1024;
 
 /// Rows read at a time.
@@ -34,7 +34,7 @@ impl MetadataCopy {
     /// The newest format that this program reads.
     pub const NEWEST_FORMAT: u32 = tables::FORMAT;
 
-    /// Checks every page against its checksum and goes through every table.
+    /// Opens a copy, verifying every page's checksum and scanning every table.
     ///
     /// # Errors
     /// [`MetaError`] when it is damaged or has a format that this program does not read.
@@ -87,8 +87,8 @@ impl MetadataCopy {
     }
 }
 
-/// Makes the node that starts on this file begin a new incarnation: it does not know which records it signed after the
-/// copy was taken, and must not sign others in their places.
+/// Makes the node that starts on this file begin a new incarnation. It does not know which records it signed after the
+/// copy was taken, and must not reuse their sequence numbers.
 ///
 /// # Errors
 /// [`MetaError`] when the file can't be written.
@@ -103,7 +103,7 @@ pub fn mark_as_copy(file: Arc<dyn File>) -> Result<(), MetaError> {
     Ok(mark()?)
 }
 
-/// An error when a table holds other than its number of rows. A copy of an earlier format has tables of other names.
+/// Fails if a table's rows don't match its stored count. A copy in an earlier format has differently named tables.
 fn count_rows(view: &View) -> Result<(), Failure> {
     for table in view.0.list_tables()? {
         let rows = view.0.open_table(TableDefinition::<&[u8], &[u8]>::new(table.name()))?;

@@ -1,7 +1,7 @@
-//! Entries: what is in force about who may do what, kept as rows. Owns no state.
+//! Entries in the embedded engine: the effective governed state, stored as rows.
 //!
-//! A row follows from the heads of its topic; [`super::follow`] says which changed. Rows of what is in force no more stay,
-//! empty, so that whoever asks for what changed since hears of it.
+//! A row is derived from the heads of its topic; [`super::follow`] reports which changed. A deleted entry keeps an
+//! empty row, so that readers of later changes see the deletion.
 
 use protocol::ProjectName;
 use protocol::record::ScopeId;
@@ -15,11 +15,11 @@ use crate::meta::closed::versions_for;
 use crate::meta::entry::{self, AmendOutcome, Amendment, TopicEntry, Write, has_entry};
 use crate::meta::rows::EntryRow;
 
-/// What is said of a topic; `None`: it is deleted.
+/// A topic and its new value. `None` deletes it.
 type Word = (Topic, Option<Vec<u8>>);
 
 impl Writing<'_> {
-    /// Brings the entries in line with the topics that changed.
+    /// Updates the entries of the topics that changed.
     pub(super) fn follow_entries(&mut self, changed: &ViewChanges) -> Result<(), Failure> {
         for topic in changed.topics.iter().filter(|topic| has_entry(topic.kind)) {
             let value = self.view(|view, set, _| view.in_force(set, topic))?;
@@ -28,7 +28,7 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// Brings the entry of a project in line: what its name means now, after what it meant before.
+    /// Updates a project's entry when its name resolved to `before` and now resolves to `now`.
     pub(super) fn follow_project_entry(
         &mut self,
         before: Option<ScopeId>,
@@ -63,7 +63,7 @@ impl Writing<'_> {
         if self.totals.entries != amend.at {
             return Ok(AmendOutcome::Stale);
         }
-        // What may be refused is found out before the first write.
+        // Run all checks before the first write.
         let mut says: Vec<Word> = Vec::new();
         for write in &amend.writes {
             let version = match write {
@@ -83,7 +83,7 @@ impl Writing<'_> {
             };
             says.push(version);
         }
-        // A project that ends has its scope before, one that begins has it after.
+        // A closed project has its scope only before the writes, and a new one only after them.
         let before: Vec<_> = amend.tell.iter().map(|what| self.scope_told(what)).collect::<Result<_, _>>()?;
         for (topic, value) in says {
             self.say(topic, value.as_deref(), amend.due, &amend.act)?;
@@ -108,7 +108,7 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// What closes a project, with a census of what is in it.
+    /// Builds the version that closes a project, with a census of its content.
     fn closing(&mut self, name: &ProjectName, full: bool) -> Result<Result<Word, AmendOutcome>, Failure> {
         let Some(scope) = self.tables.meant(name.as_str())? else { return Ok(Err(AmendOutcome::Unknown)) };
         let repositories = self.tables.usage_of(&scope)?.repositories;
@@ -160,7 +160,7 @@ impl View {
     }
 }
 
-/// Where a value of this name stands among the settings.
+/// Returns the settings key of a local value.
 fn local(name: &str) -> String {
     format!("local.{name}")
 }

@@ -1,4 +1,4 @@
-//! The deletes of a retention run, within one write transaction. Owns no state.
+//! The deletes of a retention run, within one write transaction.
 
 use protocol::record::ScopeId;
 use protocol::selection::ATTACHMENT_SUFFIXES;
@@ -58,11 +58,11 @@ impl Writing<'_> {
         expire: &ExpireImages,
         deleted: &mut Vec<Digest>,
     ) -> Result<(), Failure> {
-        // Each with the time after which a push of it makes it stay.
+        // Each manifest is paired with the time after which a push protects it.
         let mut open = vec![(image, expire.began)];
         while let Some((digest, latest)) = open.pop() {
             let key = tables::item(at, &digest);
-            // A part with a tag of its own is an image, which the rules judge.
+            // A child with its own tag is an image, which the rules evaluate separately.
             if (digest != image && self.tables.tags_of.any(&key)?) || !self.is_unused(at, &digest, expire.began)? {
                 continue;
             }
@@ -81,17 +81,17 @@ impl Writing<'_> {
                 let by = |key: &[u8], _: &[u8]| Ok(tables::text(key).and_then(|text| text.parse::<Digest>().ok()));
                 let mut attached =
                     self.tables.referrers.page(&tables::referrers(at, &digest), None, usize::MAX, by)?.items;
-                // These are taken first: a list of referrers is an index, which keeps them alive.
+                // Process these first: a list of referrers is an index, which keeps them alive.
                 attached.extend(self.detach(at, &digest, expire)?);
                 open.extend(attached.into_iter().map(|attachment| (attachment, expire.began)));
             }
-            // A part that was pushed after its index may be meant for another index, or for a held tag.
+            // A child that was pushed after its index may be meant for another index, or for a held tag.
             open.extend(children.into_iter().map(|child| (child, pushed)));
         }
         Ok(())
     }
 
-    /// Deletes the tags that attach something to a manifest, and returns what they named.
+    /// Deletes the tags that attach something to a manifest, and returns their targets.
     fn detach(
         &mut self,
         at: &StoredRepository,

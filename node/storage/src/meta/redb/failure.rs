@@ -1,15 +1,15 @@
-//! What can go wrong inside the engine, before it is told to a caller. Owns no state.
+//! The engine's internal error type.
 
 use crate::meta::MetaError;
 
-/// Why an intent or a read did not come to its answer.
+/// The failure of an intent or a read.
 #[derive(Debug)]
 pub(super) enum Failure {
     /// A row can't be read back: this intent fails alone.
     Damaged(String),
     /// The record must not be written: this intent fails alone.
     Refused(MetaError),
-    /// The database or the disk under it: the whole transaction fails.
+    /// The database or its disk failed: the whole transaction fails.
     Engine(Box<redb::Error>),
 }
 
@@ -31,7 +31,7 @@ impl From<Box<protocol::view::ImmutableRefusal>> for Failure {
 }
 
 impl Failure {
-    /// Whether the disk had no room.
+    /// Whether the disk was full.
     pub(super) fn is_full(&self) -> bool {
         match self {
             Self::Damaged(_) | Self::Refused(_) => false,

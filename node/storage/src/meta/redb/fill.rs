@@ -1,6 +1,6 @@
-//! A made-up world in bulk, to measure listings over: rows alone, without the records they follow from elsewhere.
+//! Bulk synthetic data for listing benchmarks: rows only, without the records they would derive from.
 //!
-//! Owns no state. A store filled so is for reading; [`crate::meta::check`] rightly finds fault with it.
+//! A store filled this way is only for reading, and fails [`crate::meta::check`].
 
 use bytes::Bytes;
 use protocol::{ContentRoot, Digest, ProjectName, RepositoryName, Tag, Timestamp};
@@ -15,7 +15,7 @@ use crate::meta::{BlobRow, StoredProject};
 /// Projects written in one intent.
 const BATCH: u32 = 50;
 
-/// How much there shall be.
+/// The amount of data to generate.
 #[derive(Clone, Copy, Debug)]
 pub struct Fill {
     /// Projects, called `p` and five digits or more.
@@ -27,18 +27,18 @@ pub struct Fill {
 }
 
 impl Fill {
-    /// The name of a project, counted from 0.
+    /// Returns the name of project `n`, counted from 0.
     ///
     /// # Errors
-    /// [`MetaError::Engine`] when the number makes none.
+    /// [`MetaError::Engine`] if the name is invalid.
     pub fn project(n: u32) -> Result<ProjectName, MetaError> {
         named(&format!("p{n:05}"))
     }
 
-    /// The name of a repository of it, counted from 0.
+    /// Returns the name of a project's repository `n`, counted from 0.
     ///
     /// # Errors
-    /// [`MetaError::Engine`] when the numbers make none.
+    /// [`MetaError::Engine`] if the name is invalid.
     pub fn repository(project: u32, n: u32) -> Result<RepositoryName, MetaError> {
         named(&format!("p{project:05}/team/app-{n:02}"))
     }
@@ -49,7 +49,7 @@ fn named<T: std::str::FromStr>(name: &str) -> Result<T, MetaError> {
 }
 
 impl RedbMeta {
-    /// Fills a store that is new. Not safe against a crash: throw away what was left half filled.
+    /// Fills a new store. Not crash-safe: discard a partly filled store.
     ///
     /// # Errors
     /// [`MetaError`] when it can't be written.
@@ -92,7 +92,7 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// The rows of one artifact; its length.
+    /// Writes the rows of one artifact and returns its length.
     fn fill_artifact(&mut self, at: &StoredRepository, a: u32, act: &Act) -> Result<u64, Failure> {
         let name = &at.name;
         let bytes = Bytes::from(format!(

@@ -1,4 +1,4 @@
-//! Listings over a store that was filled in bulk: what they show, and, when asked, how long that takes.
+//! Listings over a bulk-filled store: their results and, on request, their latency.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,7 +51,7 @@ async fn what_was_filled_in_bulk_is_listed() {
     assert_eq!(meta.project_bytes(&project).await.unwrap() * 60, counts.bytes);
 }
 
-/// Times one read many times over and prints the worst but one in a hundred.
+/// Times a read repeatedly and prints the 99th percentile.
 async fn time<F: Future<Output = ()>>(name: &str, times: u32, read: impl Fn(u32) -> F) {
     let (clock, mut taken) = (RealClock::new(), Vec::<Duration>::new());
     for n in 0..times {

@@ -1,16 +1,16 @@
-//! The rows that follow from the view: projects, tags, and which manifests are held. Owns no state.
+//! The rows derived from the view: projects, tags, and which manifests are stored.
 //!
-//! Nothing else writes these rows, so that what is served is what the records say, whoever said it. A manifest's row is
-//! made when its bytes come ([`super::publish`]); here it is decided whether it stays. It does while it is *alive*, by
-//! the definition of [`View::pinned`] in `protocol`: it has an undeleted version of its own, a tag names it (also by a
-//! head that lost), or a manifest does that is alive. Who names whom is kept both ways, so that a record costs what it
-//! touches. Names are taken from the records' claims; two authors who lie can name each other's manifests in a circle,
-//! which then stay: too much is held, never too little.
+//! Nothing else writes these rows, so the served state always matches the records, whoever wrote them. A manifest's row
+//! is created when its bytes arrive ([`super::publish`]), and this module keeps it while it is *alive*, as
+//! [`View::pinned`] in `protocol` defines: it has an undeleted version of its own, or any head of a tag or a live
+//! manifest references it. References are indexed in both directions, so a record's cost is proportional to what it
+//! touches. References come from the records' claims, so two lying authors can create a cycle of manifests, which then
+//! stay: too much may be retained, never too little.
 //!
-//! Each project has rows of its own, whatever its name means ([`tables::StoredRepository`]). Two open projects of one name are
-//! a conflict: the name means the one made first, and what is in the other is held on to and shown to nobody. So is, until
-//! someone answers, what stands in a project that was deleted while pushes were unseen, or whose making turned out to count
-//! for nothing ([`View::is_let_go`]).
+//! Each project has its own rows, whether or not it has its name ([`tables::StoredRepository`]). Two open projects with
+//! one name are a conflict: the name resolves to the older one, and the other's content is retained but hidden. Until
+//! someone decides, the same holds for a project that was deleted with unseen pushes, or whose creation turned out to
+//! be void ([`View::is_let_go`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,35 +26,36 @@ use super::writing::Writing;
 use crate::meta::StoredProject;
 use crate::meta::rows::{ManifestRow, PartsRow, ProjectRow, TagRow};
 
-/// Why a manifest is looked at again. The greater includes the lesser.
+/// The reason to re-evaluate a manifest. The greater includes the lesser.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
-    /// Something else that named it, or names it now: of no matter to one that lives by itself.
+    /// A reference to it changed. Irrelevant if it has a live version of its own.
     Named,
-    /// What is said of itself, or where it stands.
+    /// Its own records changed, or its project did.
     Said,
 }
 
 /// A project that a change touches.
 #[derive(Clone, Debug)]
 pub(super) struct Touched {
-    /// Its name, whoever has it now.
+    /// Its name, which another project may have now.
     pub(super) name: ProjectName,
-    /// Under which its rows stand.
+    /// The number under which its rows are stored.
     pub(super) number: ProjectNumber,
-    /// Whether everything in it is held on to.
+    /// Whether its content is retained.
     pub(super) is_held: bool,
 }
 
 impl Touched {
-    /// Where the rows of a repository stand; `None`: a record of this project speaks of another's.
+    /// Returns the storage key of a repository, or `None` if a record of this project names another project's
+    /// repository.
     fn repository(&self, name: &RepositoryName) -> Option<StoredRepository> {
         let is_its = name.project_str() == self.name.as_str();
         is_its.then(|| StoredRepository { project: self.number, name: name.clone() })
     }
 }
 
-/// What one change leads to, while it is followed.
+/// The pending work while one change is applied.
 #[derive(Debug, Default)]
 struct Open {
     projects: BTreeMap<ScopeId, Touched>,
@@ -71,8 +72,8 @@ impl Open {
 }
 
 impl Writing<'_> {
-    /// Brings the rows in line with what changed; what is not alive any more is leased until `due`, and in a mesh goes on
-    /// hold ([`super::holds`]).
+    /// Updates the rows after a view change. Content that is no longer alive is leased until `due`, and in a mesh goes
+    /// on hold ([`super::holds`]).
     pub(super) fn follow(&mut self, changed: &ViewChanges, due: Timestamp) -> Result<(), Failure> {
         let mut open = Open::default();
         let touched: BTreeSet<ScopeId> =
@@ -95,10 +96,10 @@ impl Writing<'_> {
         self.settle(open, due)
     }
 
-    /// Follows what a scope is: its project's row, and whether everything in it is held on to. It is when the project is
-    /// open, or anything in it ever counted, and it is not let go of. That is kept, because finding it out of a closed one
-    /// counts all that is in it, and because anyone with a grant can make scopes under a name: where nothing counts, pushes
-    /// to the project of that name must not look.
+    /// Updates a scope's project row and whether its content is retained. It is retained if the project is open or
+    /// anything in it ever counted, unless it is released. The result is stored, because computing it for a closed
+    /// project scans all its content, and because any grant holder can create scopes under a name: pushes to the
+    /// project of that name must not visit scopes in which nothing counts.
     fn follow_scope(&mut self, scope: ScopeId, changed: &ViewChanges, open: &mut Open) -> Result<(), Failure> {
         let found = self.view(|view, set, _| {
             let facts = view.facts(&scope);
@@ -128,7 +129,7 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// Under what number the rows of a project stand; given to it when it has none.
+    /// Returns the number under which a project's rows are stored, allocating one if needed.
     pub(super) fn number_project(&mut self, scope: &ScopeId) -> Result<ProjectNumber, Failure> {
         let number = ProjectNumber(self.tables.topic(&Topic::project(*scope), &mut self.totals.numbers)?);
         if !self.tables.numbered_scopes.has(&number.key())? {
@@ -137,7 +138,7 @@ impl Writing<'_> {
         Ok(number)
     }
 
-    /// Follows all that is said in a project, as if all of it were new.
+    /// Applies all records of a project as if they were new.
     pub(super) fn follow_all(&mut self, scope: ScopeId, project: Touched, due: Timestamp) -> Result<(), Failure> {
         let mut open = Open::default();
         self.look_at_all(scope, &project, &mut open)?;
@@ -145,7 +146,7 @@ impl Writing<'_> {
         self.settle(open, due)
     }
 
-    /// The row of the project a name means, and by which repositories are found.
+    /// Updates the row of the project that a name resolves to, and the index of its repositories by name.
     fn follow_project(&mut self, name: &ProjectName) -> Result<(), Failure> {
         let scopes = self.held_under(name)?;
         let meant = self.view(|view, set, _| {
@@ -171,8 +172,8 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// Whether any of the tags and manifests of a scope that changed says something; any of all, when its name may have
-    /// become known only now.
+    /// Whether any changed tag or manifest of a scope has a head. Checks all of them if the scope's name may only just
+    /// have become known.
     fn anything_counts(&mut self, scope: ScopeId, changed: &ViewChanges) -> Result<bool, Failure> {
         if changed.projects.contains(&scope) {
             return self.view(|view, _, _| !view.repositories(&scope).is_empty());
@@ -182,7 +183,7 @@ impl Writing<'_> {
         self.view(|view, _, _| topics.any(|topic| view.topic(topic).heads > 0))
     }
 
-    /// Looks again at every tag and manifest of a project.
+    /// Re-evaluates every tag and manifest of a project.
     fn look_at_all(&mut self, scope: ScopeId, project: &Touched, open: &mut Open) -> Result<(), Failure> {
         let (tags, manifests) = self.view(|_, set, _| {
             let tags: BTreeSet<_> =
@@ -201,7 +202,7 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// What a tag names, by its heads; nothing where nothing is held on to.
+    /// Updates a tag's target from its heads. It has none if the project's content is not retained.
     fn follow_tag(
         &mut self,
         scope: ScopeId,
@@ -235,7 +236,7 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// Writes what a tag names, and since when; gives back what it named before, and what it does now.
+    /// Writes a tag's target and time. Returns the old and the new target.
     fn put_tag(
         &mut self,
         at: &StoredRepository,
@@ -248,7 +249,7 @@ impl Writing<'_> {
         if let Some((digest, pushed)) = live
             && row.as_ref().map(|row| (row.digest, row.pushed)) != live
         {
-            // By a record of another site, the first word of it.
+            // Another site's record may be the first mention of the repository.
             self.note_repository(at, Timestamp(0))?;
             let (id, pulled) = match &row {
                 Some(row) => (row.id, row.pulled),
@@ -280,12 +281,12 @@ impl Writing<'_> {
         Ok(self.tables.held_scopes.page(&tables::names(name), None, usize::MAX, tables::read_named)?.items)
     }
 
-    /// Decides of each of these whether it is alive, and of all whose life hangs on it.
+    /// Decides whether each pending manifest is alive, and propagates the result to its children.
     fn settle(&mut self, mut open: Open, due: Timestamp) -> Result<(), Failure> {
         for (at, digest) in &open.untagged {
             self.note_untagged(at, digest, due)?;
         }
-        // What only seems to be over: its turn may come before that of what names it from now on.
+        // Defer removals: a manifest may be processed before the one that now references it.
         let (mut over, mut missing) = (BTreeSet::new(), BTreeSet::new());
         while let Some(((scope, at, digest), cause)) = open.manifests.pop_first() {
             let topic = Topic::manifest(scope, &at.name, &digest);
@@ -331,7 +332,7 @@ impl Writing<'_> {
         Ok(self.tables.tags_of.any(&key)? || self.tables.losers_of.any(&key)? || self.tables.parents.any(&key)?)
     }
 
-    /// The manifests that the heads of a manifest name; when it has none, what described it last.
+    /// Returns the children that a manifest's heads list or, if it has no heads, that its last description lists.
     fn names(&mut self, topic: &Topic) -> Result<BTreeSet<Digest>, Failure> {
         self.view(|view, set, _| {
             let mut says: Vec<RecordId> = view.heads(topic);
@@ -361,7 +362,7 @@ impl Writing<'_> {
         })
     }
 
-    /// Removes a manifest from its repository, with what it holds there.
+    /// Removes a manifest from its repository, with its references there.
     pub(super) fn drop_manifest(
         &mut self,
         at: &StoredRepository,
@@ -390,8 +391,8 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// Ends the pin of a manifest on a blob. When it was the last, the bytes are kept until `due`: older candidates of
-    /// the link may be due before, and whoever was told that the blob exists relies on that time.
+    /// Removes a manifest's pin on a blob. After the last pin, the bytes are retained until `due`: older candidates of
+    /// the link may be due earlier, and a client that saw the blob exist relies on that time.
     fn unpin(&mut self, at: &StoredRepository, blob: &Digest, by: &Digest, due: Timestamp) -> Result<(), Failure> {
         let was_pinned = self.tables.pins.remove(&tables::pin(at, blob, by))?;
         if self.tables.pinned_by(at, blob)?.is_none()
@@ -407,7 +408,7 @@ impl Writing<'_> {
     }
 }
 
-/// A project as it is shown: what is in force of it.
+/// Returns a project's effective settings.
 fn shown(view: &View<&Set<'_, '_>>, set: &Set<'_, '_>, scope: ScopeId) -> Option<StoredProject> {
     let Some(Value::Project(project)) = view.in_force(set, &Topic::project(scope)) else { return None };
     let ProjectLife::Open(settings) = project.life else { return None };
@@ -415,7 +416,7 @@ fn shown(view: &View<&Set<'_, '_>>, set: &Set<'_, '_>, scope: ScopeId) -> Option
     Some(StoredProject { name: project.name, public, sparse, created })
 }
 
-/// What the live version of a tag names, and since when, and what its other heads name.
+/// Returns the target and time of a tag's live version, and the targets of its other heads.
 fn named_by(
     view: &View<&Set<'_, '_>>,
     set: &Set<'_, '_>,

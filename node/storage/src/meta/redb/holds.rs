@@ -1,4 +1,4 @@
-//! The delete hold in the embedded engine; see [`crate::meta::holds`]. Owns no state.
+//! The delete hold in the embedded engine; see [`crate::meta::holds`].
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use crate::meta::rows::{self, HeldRow, ManifestRow, PartsRow, TagRow};
 use crate::meta::{Act, Answer, EventDetail, LinkOf};
 
 impl Writing<'_> {
-    /// Notes that a stored manifest lost a tag: after a retention rule, its hold counts from here.
+    /// Records that a stored manifest lost a tag. If a retention rule deletes it, its hold counts from this time.
     pub(super) fn note_untagged(
         &mut self,
         at: &StoredRepository,
@@ -32,7 +32,7 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// Deletes a manifest without tags, by a record that says that a retention rule did it.
+    /// Deletes an untagged manifest with a record that attributes the delete to a retention rule.
     pub(super) fn delete_by_retention(
         &mut self,
         (repository, scope): (&RepositoryName, ScopeId),
@@ -99,7 +99,7 @@ impl Writing<'_> {
         self.tables.delete_holds.put(&hold.key(), &hold)
     }
 
-    /// Puts back those of these manifests that are on hold. All are alive and not stored.
+    /// Restores those of these manifests that are on hold. All are alive and not stored.
     pub(super) fn restore_held(
         &mut self,
         missing: BTreeSet<(ScopeId, StoredRepository, Digest)>,
@@ -121,7 +121,7 @@ impl Writing<'_> {
             }
             let before: HeldRow = self.tables.held.promised(&hold.digest.to_key())?;
             if self.receive(&hold.project, &at, &publish)? {
-                // No new file came, so a quarantine goes on.
+                // No new file was written, so a quarantine remains.
                 self.tables.held.put(&hold.digest.to_key(), &before)?;
                 self.end_hold(&hold)?;
             }

@@ -1,7 +1,6 @@
-//! The intents on projects, blobs, candidates and events, within one write transaction. Owns no state.
+//! The intents on projects, blobs, candidates and events, within one write transaction.
 //!
-//! Each first finds out whether it can be done, and writes only then: a refused intent leaves the transaction it shares
-//! with others as it was.
+//! Each validates before it writes, so a refused intent leaves the shared transaction unchanged.
 
 use protocol::record::ScopeId;
 use protocol::view::Topic;
@@ -13,7 +12,7 @@ use super::writing::Writing;
 use crate::meta::rows::{HeldRow, LinkRow};
 use crate::meta::{Act, BlobRow, Candidate, EventDetail, LinkBlob, MountBlob, StoredProject, UnlinkedBlob, Verdict};
 
-/// Whether something is meant for the project that has its name now.
+/// Whether an intent targets the project that now has the name.
 pub(super) fn is_meant(project: Option<ScopeId>, named: &ScopeId) -> bool {
     project.is_none_or(|project| project == *named)
 }
@@ -56,7 +55,7 @@ impl Writing<'_> {
         self.link(&to, &mount.digest, blob, mount.lease, mount.act.at).map(Some)
     }
 
-    /// Makes bytes that are durable a blob of a repository, for at least so long.
+    /// Links durable bytes into a repository, at least until `lease`.
     pub(super) fn link(
         &mut self,
         at: &StoredRepository,
@@ -71,7 +70,7 @@ impl Writing<'_> {
         Ok(blob)
     }
 
-    /// Writes a link, or makes its lease longer: a promise once made is not cut short.
+    /// Writes a link or extends its lease. A lease is never shortened.
     pub(super) fn lease(&mut self, at: &StoredRepository, digest: &Digest, until: Timestamp) -> Result<(), Failure> {
         let key = tables::item(at, digest);
         let old: Option<LinkRow> = self.tables.links.get(&key)?;
@@ -80,7 +79,7 @@ impl Writing<'_> {
         self.nominate(lease, digest, Some(at))
     }
 
-    /// Ends the lease of a link, and takes back the candidate that its end would be.
+    /// Ends the lease of a link, and removes the candidate due at its end.
     pub(super) fn end_lease(&mut self, at: &StoredRepository, digest: &Digest) -> Result<(), Failure> {
         let key = tables::item(at, digest);
         let Some(LinkRow { lease }) = self.tables.links.get(&key)?.filter(|link: &LinkRow| link.lease.0 > 0) else {
@@ -154,7 +153,7 @@ impl Writing<'_> {
         Ok(verdict)
     }
 
-    /// Takes what was judged to be garbage.
+    /// Removes a candidate that was found to be garbage.
     fn take(&mut self, candidate: &StoredCandidate) -> Result<(), Failure> {
         let digest = &candidate.digest;
         let held = match &candidate.link {

@@ -1,4 +1,4 @@
-//! What the engine keeps of the view is the view computed from all records, row by row.
+//! Checks, row by row, that the stored view equals the view computed from all records.
 
 use protocol::record::{RecordLookup as _, RecordSet};
 use protocol::trust::MeshTrust;
@@ -8,7 +8,7 @@ use super::RedbMeta;
 use super::writing::Writing;
 
 impl RedbMeta {
-    /// Compares every row of the kept view, and what is trusted, with what follows from all records.
+    /// Compares every row of the stored view, and the trust state, with those computed from all records.
     pub(in crate::meta) fn kept_is_from_scratch(&self) {
         let mut all = RecordSet::default();
         for held in self.shared.view().unwrap().record_page(None, usize::MAX).unwrap().items {
@@ -60,7 +60,7 @@ impl RedbMeta {
 }
 
 impl RedbMeta {
-    /// How many scopes a push to a project has to look at.
+    /// Returns the number of scopes that a push to a project must visit.
     pub(in crate::meta) fn held_scopes(&self, project: &str) -> usize {
         let transaction = self.shared.begin_read().unwrap();
         let table = super::tables::View(transaction).held_scopes().unwrap();

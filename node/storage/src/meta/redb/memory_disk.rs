@@ -1,4 +1,4 @@
-//! A disk in memory that counts syncs and can be told to fail, for the tests of this engine.
+//! An in-memory disk with sync counters and fault injection, for this engine's tests.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,26 +9,26 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ground::cost::Mutex;
 use protocol::seam::{Access, DirEntry, EntryKind, File, FileSystem, Space};
 
-/// What the disk does from now on, and what it did.
+/// The disk's fault settings and counters.
 #[derive(Debug, Default)]
 pub(in crate::meta) struct Dials {
-    /// Syncs of files that were asked for.
+    /// The number of file syncs requested.
     pub(in crate::meta) syncs: AtomicU64,
-    /// Once it has counted down to zero, every sync but this one succeeds again: what a kernel does.
+    /// A countdown to one failed sync. Later syncs succeed again, as with a real kernel.
     pub(in crate::meta) fail_sync_in: AtomicU64,
     /// Milliseconds a sync takes.
     pub(in crate::meta) sync_takes: AtomicU64,
-    /// Bytes that were taken from the room there is.
+    /// The bytes of disk space in use.
     pub(in crate::meta) used: AtomicU64,
-    /// Writes that were asked for.
+    /// The number of writes requested.
     pub(in crate::meta) writes: AtomicU64,
-    /// Once it has counted down to zero, one write finds no room.
+    /// A countdown to one write that fails with a full disk.
     pub(in crate::meta) full_write_in: AtomicU64,
-    /// When set, writes answer that there is no room.
+    /// When set, writes fail with a full disk.
     pub(in crate::meta) full: std::sync::atomic::AtomicBool,
 }
 
-/// Files in memory; directories are not told apart.
+/// Files in memory, without directories.
 #[derive(Clone, Debug, Default)]
 pub(in crate::meta) struct MemoryDisk {
     files: Arc<Mutex<BTreeMap<PathBuf, Arc<MemoryFile>>>>,
@@ -47,7 +47,7 @@ impl MemoryDisk {
         self.files.lock().unwrap()[path].bytes.lock().unwrap().clone()
     }
 
-    /// Changes a file's bytes behind everybody's back.
+    /// Replaces a file's bytes directly.
     pub(in crate::meta) fn put(&self, path: &Path, bytes: Vec<u8>) {
         let file = Arc::new(MemoryFile { bytes: Mutex::new(bytes), dials: Arc::clone(&self.dials) });
         self.files.lock().unwrap().insert(path.into(), file);

@@ -1,11 +1,11 @@
 //! The embedded metadata engine: one redb file.
 //!
-//! Owns the file and the thread that writes to it; nobody else may open it. Writes go through the `writer`, many to one
-//! synced transaction; reads look at the last committed state on the calling thread. A crash loses only what was not
-//! answered; opening the file again takes milliseconds, whatever its size (quick repair).
+//! Owns the file exclusively, and the thread that writes to it. Writes go through the `writer`, many per synced
+//! transaction; reads see the last committed state on the calling thread. A crash loses only unacknowledged writes, and
+//! reopening takes milliseconds at any file size (quick repair).
 //!
-//! After a failed write or sync the store is read-only until the node restarts ([`crate::Health`]): writes are
-//! refused, reads go on over what was committed. A write that found no room fails its group alone.
+//! After a failed write or sync the store is read-only until the node restarts ([`crate::Health`]): writes are refused,
+//! and reads continue on the committed state. A write that finds the disk full fails only its group.
 
 pub(crate) mod backend;
 mod claims;
@@ -80,30 +80,30 @@ pub use fill::Fill;
 pub use snapshot::{MetadataSnapshot, SnapshotFolder};
 pub use writer::COMMIT_ROOM;
 
-/// Pages kept in memory while a database is made: it is nearly empty.
+/// Page cache size while a database is created. It is nearly empty then.
 const NEW_CACHE: usize = 1024 * 1024;
 
-/// What the engine is opened with.
+/// Options for opening the engine.
 #[derive(Clone, Debug)]
 pub struct OpenRedb {
     /// The disk.
     pub fs: Arc<dyn FileSystem>,
-    /// The database file; created, with its tables, when it is not there. Its directory must be.
+    /// The database file, created with its tables if absent. Its directory must exist.
     pub path: PathBuf,
     /// Bytes of pages kept in memory. The rows of pulls may take as much again.
     pub cache: usize,
     /// Whether commits survive a power cut. Off for tests and throw-away nodes alone.
     pub sync: bool,
-    /// Falls when a write fails; writes are refused once it has fallen, whatever failed.
+    /// Marked failed when a write fails. Writes are refused once it has failed for any reason.
     pub health: Health,
-    /// Who writes the records.
+    /// The author of the records.
     pub author: Author,
-    /// The owner of the writer. When it stops, the writer finishes what is queued and takes no more: stop it after
-    /// the scope of the work that writes.
+    /// The scope that owns the writer. When it stops, the writer finishes the queue and accepts no more, so stop it
+    /// after the scope of the tasks that write.
     pub scope: TaskScope,
 }
 
-/// The embedded engine. See the module.
+/// The embedded metadata engine, backed by one redb file.
 #[derive(Clone, Debug)]
 pub struct RedbMeta {
     shared: Arc<Shared>,
@@ -113,18 +113,18 @@ pub struct RedbMeta {
 }
 
 impl RedbMeta {
-    /// Opens the database, made when it is not there, and starts its writer. Blocks on the disk.
+    /// Opens the database, creating it if absent, and starts its writer. Blocks on the disk.
     ///
     /// # Errors
-    /// [`MetaError::Full`] when there is no room, [`MetaError::Damaged`] when it can't be read, [`MetaError::Engine`]
+    /// [`MetaError::Full`] when the disk is full, [`MetaError::Damaged`] when it can't be read, [`MetaError::Engine`]
     /// when the disk fails or a newer program wrote it.
     pub fn open(options: OpenRedb) -> Result<Self, MetaError> {
         Self::open_after(options, 0)
     }
 
-    /// As [`RedbMeta::open`], and as if [`MetaStore::raise_events`] had been called before any other intent: no event
-    /// gets the position of one that came up to `last_event`. When the database does not know that event, it is an older
-    /// copy: its author begins a new incarnation.
+    /// Like [`RedbMeta::open`], as if [`MetaStore::raise_events`] were called before any other intent: new events get
+    /// positions after `last_event`. If the database does not know that event, it is an older copy, and its author
+    /// begins a new incarnation.
     ///
     /// # Errors
     /// As [`RedbMeta::open`].
@@ -140,29 +140,29 @@ impl RedbMeta {
         Ok(Self { shared, queue, fs, sync })
     }
 
-    /// Makes a database with nothing in it but what proves its author's right. Its directory must be there, it must not.
-    /// Blocks on the disk.
+    /// Creates a database that holds only the proof of its author's grant. The directory must exist and the file must
+    /// not. Blocks on the disk.
     ///
     /// # Errors
-    /// As [`RedbMeta::open`]. A crash leaves no half of one.
+    /// As [`RedbMeta::open`]. A crash leaves no partial database.
     pub fn make(fs: &dyn FileSystem, path: &Path, sync: bool, author: &Author) -> Result<(), MetaError> {
         make(fs, path, sync, author)
     }
 
-    /// A read, done at once on this thread.
+    /// Runs a read immediately on this thread.
     fn read<T: Send + 'static>(&self, read: impl FnOnce(&View) -> Result<T, Failure>) -> Answer<'static, T> {
         let answer = self.shared.view().and_then(|view| read(&view)).map_err(MetaError::from);
         Box::pin(ready(answer))
     }
 
-    /// Makes the row of a blob unreadable, for tests of what stands above.
+    /// Makes the row of a blob unreadable, for tests of higher layers.
     #[cfg(test)]
     pub(crate) async fn damage_held(&self, digest: &Digest) {
         let key = digest.to_key();
         self.write(move |writing| writing.tables.held.put_raw(&key, b"\x09")).await.unwrap();
     }
 
-    /// A write without much of a row.
+    /// Queues a write whose rows are small.
     fn write<T: Send + 'static>(
         &self,
         work: impl Fn(&mut writing::Writing<'_>) -> Result<T, Failure> + Send + 'static,
@@ -178,8 +178,8 @@ fn opening(path: &Path, error: &std::io::Error) -> MetaError {
     MetaError::Engine(format!("{}: {error}", path.display()))
 }
 
-/// Makes the database under another name and gives it its own once it is whole: the engine takes a file that a crash
-/// left half made for no database at all.
+/// Creates the database under a temporary name and renames it when complete, because the engine does not recognize a
+/// partly created file as a database.
 fn make(fs: &dyn FileSystem, path: &Path, sync: bool, author: &Author) -> Result<(), MetaError> {
     let mut name = path.as_os_str().to_owned();
     name.push(".new");
@@ -194,7 +194,7 @@ fn make(fs: &dyn FileSystem, path: &Path, sync: bool, author: &Author) -> Result
         .create_with_backend(backend::OnDisk::new(file, sync))
         .map_err(Failure::from)?;
     prepare(&database, author, 0)?;
-    // Its end is synced, too.
+    // Closing also syncs.
     database.close().map_err(Failure::from)?;
     fs.rename_no_replace(&new, path).map_err(failed)?;
     if sync {
@@ -203,8 +203,8 @@ fn make(fs: &dyn FileSystem, path: &Path, sync: bool, author: &Author) -> Result
     Ok(())
 }
 
-/// Checks format and author, or makes all tables of a new database; events go on after `last_event`. Gives back who may
-/// write what.
+/// Checks format and author, or creates the tables of a new database. Events continue after `last_event`. Returns the
+/// trust state.
 fn prepare(database: &redb::Database, author: &Author, last_event: u64) -> Result<Arc<MeshTrust>, MetaError> {
     let transaction = shared::begin_write(database)?;
     let nobody = Arc::new(MeshTrust::evaluate(author.membership().root, std::iter::empty()));
@@ -221,7 +221,7 @@ fn prepare(database: &redb::Database, author: &Author, last_event: u64) -> Resul
         writing.upgrade(&transaction)?;
     }
     writing.ensure_remote_index()?;
-    // What proves this node's right is there before it writes anything by it.
+    // Store the proof of this node's grant before it writes under that grant.
     let membership = author.membership();
     if !membership.chain.is_empty() {
         writing.take_in(&membership.chain, Timestamp(0))?;
@@ -246,7 +246,7 @@ fn prepare(database: &redb::Database, author: &Author, last_event: u64) -> Resul
     Ok(ended.trust)
 }
 
-/// Refuses records that this node did not sign: it can't go on with them.
+/// Rejects metadata that another node wrote, since this node can't continue its records.
 fn check_author(writing: &mut writing::Writing<'_>) -> Result<(), MetaError> {
     let key = writing.author.key();
     match writing.tables.author.get::<NodeKey>(tables::KEY)? {
@@ -259,7 +259,7 @@ fn check_author(writing: &mut writing::Writing<'_>) -> Result<(), MetaError> {
     }
 }
 
-/// The format, unless a newer program wrote it, or one before those that are read.
+/// Parses the format version. Rejects one that is newer, or older than the oldest supported.
 fn check_format(found: &[u8]) -> Result<u32, MetaError> {
     let format: Option<u32> = tables::text(found).and_then(|text| text.parse().ok());
     match format {
@@ -771,7 +771,7 @@ impl MetaStore for RedbMeta {
     }
 
     fn note_pulls(&self, pulls: Vec<ManifestPulls>) -> Answer<'_, ()> {
-        // The rows of each may lie in pages of their own.
+        // The rows of each pull may be in separate pages.
         Box::pin(self.queue.write(pulls.len() * 4096, move |writing| writing.note_pulls(&pulls)))
     }
 

@@ -1,7 +1,7 @@
-//! The intents on manifests and tags, within one write transaction. Owns no state.
+//! The intents on manifests and tags, within one write transaction.
 //!
-//! As in [`super::intents`], what must hold is found out before the first write. What tags name, and whether a manifest
-//! stays, follows from the records ([`super::follow`]); here are the records, and the rows of a manifest whose bytes come.
+//! As in [`super::intents`], all checks precede the first write. Tag targets and manifest liveness are derived from the
+//! records ([`super::follow`]). This module writes the records, and the rows of a manifest whose bytes arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -78,7 +78,7 @@ impl Writing<'_> {
         }
     }
 
-    /// Takes in the bytes of a manifest that the records of a project keep.
+    /// Stores the bytes of a manifest that a project's records keep alive.
     pub(super) fn receive(
         &mut self,
         scope: &ScopeId,
@@ -112,7 +112,7 @@ impl Writing<'_> {
         self.bring_from(&there, (&scope, &at), digest, *due, act)
     }
 
-    /// Makes a manifest that stands in one place, with the blobs it needs there, part of a repository whose records keep it.
+    /// Adds a manifest stored in `there`, with its blobs there, to a repository whose records keep it alive.
     pub(super) fn bring_from(
         &mut self,
         there: &StoredRepository,
@@ -143,7 +143,7 @@ impl Writing<'_> {
         Ok(is_here)
     }
 
-    /// Links what it names and is here, where its records show that who published it had the bytes.
+    /// Links referenced blobs that are already here, if the manifest's records prove that its publisher had the bytes.
     fn link_claimed(
         &mut self,
         scope: &ScopeId,
@@ -163,13 +163,14 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// How this site writes the tags of a scope, or which one does; only asked where there are `any`.
+    /// Returns the era for writing a scope's tags, or the home site that must write them. Reads the tag mode only if
+    /// there are `any` tags.
     pub(super) fn tagging(&mut self, scope: ScopeId, any: bool) -> Result<Result<Era, String>, Failure> {
         let mode = if any { self.view(|view, set, _| view.tag_mode(set, &scope))? } else { None };
         Ok(self.author.era(mode))
     }
 
-    /// What the record of a manifest claims of the blobs it needs that are here.
+    /// Returns the claims for a manifest's record, on the required blobs that are here.
     fn claims(&self, at: &StoredRepository, publish: &PublishManifest) -> Result<Vec<BlobClaim>, Failure> {
         let mut claims = Vec::new();
         for needed in &publish.blobs {
@@ -180,7 +181,7 @@ impl Writing<'_> {
         Ok(claims)
     }
 
-    /// Why a manifest can't be published, if it can't.
+    /// Returns the reason that a manifest can't be published, if any.
     fn refuse(&self, at: &StoredRepository, publish: &PublishManifest) -> Result<Option<PublishOutcome>, Failure> {
         let (mut missing, mut wrong) = (Vec::new(), None);
         for needed in &publish.blobs {
@@ -209,7 +210,7 @@ impl Writing<'_> {
         Ok(Some(PublishOutcome::Missing { blobs: once(missing), children: once(children) }))
     }
 
-    /// Whether it adds more to its project than the quota leaves.
+    /// Checks whether the manifest would exceed its project's quota.
     fn over_quota(&self, at: &StoredRepository, publish: &PublishManifest) -> Result<Option<PublishOutcome>, Failure> {
         let Some(limit) = publish.quota else { return Ok(None) };
         let mut fresh: BTreeMap<Digest, u64> = [(publish.digest, publish.bytes.len() as u64)].into();
@@ -221,7 +222,7 @@ impl Writing<'_> {
         Ok(self.excess(at.project, &fresh, limit)?.map(|(used, adds)| PublishOutcome::OverQuota { used, adds, limit }))
     }
 
-    /// Refuses a blob that a manifest of the repository names already, if it adds more than the quota leaves.
+    /// Refuses a blob that a manifest of the repository already references, if it would exceed the quota.
     pub(super) fn check_late_blob(
         &self,
         at: &StoredRepository,
@@ -236,7 +237,7 @@ impl Writing<'_> {
         Ok(excess.map_or(Ok(()), |(used, adds)| Err(MetaError::OverQuota { used, adds, limit })))
     }
 
-    /// What a project uses and what content of these sizes would add, if the sum is above the limit.
+    /// Returns a project's usage and the bytes that these sizes would add, if the sum exceeds the limit.
     fn excess(
         &self,
         project: ProjectNumber,
@@ -249,7 +250,8 @@ impl Writing<'_> {
         Ok((adds > 0 && used.saturating_add(adds) > limit).then_some((used, adds)))
     }
 
-    /// Writes the manifest itself; whether the repository did not hold it before. `updated` is when the repository changed.
+    /// Writes the manifest itself and returns whether it is new to the repository. `updated` is the repository's change
+    /// time.
     fn keep_manifest(
         &mut self,
         at: &StoredRepository,
@@ -293,15 +295,15 @@ impl Writing<'_> {
         Ok(old.is_none())
     }
 
-    /// What it weighs with the blobs it needs, each once, and its children.
+    /// Returns the manifest's total size with its children and required blobs, each counted once.
     fn total(&self, at: &StoredRepository, publish: &PublishManifest, size: u64) -> Result<u64, Failure> {
         let blobs: BTreeMap<Digest, u64> = publish.blobs.iter().map(|needed| (needed.digest, needed.size)).collect();
         let total = blobs.values().fold(size, |total, size| total.saturating_add(*size));
         Ok(total.saturating_add(self.size_of_children(at, &publish.children)?))
     }
 
-    /// Pins what it names, here or not: what comes later must stay. What an earlier push of it pinned stays pinned. What
-    /// the blobs were leased for has come with it.
+    /// Pins the manifest's blobs, present or not, so that later arrivals stay. Pins of an earlier push remain. Ends the
+    /// blobs' leases, which only covered the wait for this manifest.
     fn keep_parts(&mut self, at: &StoredRepository, publish: &PublishManifest) -> Result<(), Failure> {
         let digest = &publish.digest;
         let key = tables::item(at, digest);
@@ -393,7 +395,7 @@ impl Writing<'_> {
         Ok(ChooseHeadOutcome::Done)
     }
 
-    /// What a version of a tag names.
+    /// Returns the target of a tag version.
     fn said(&self, version: &RecordId) -> Result<Option<Digest>, Failure> {
         let held: StoredRecord = self.tables.library().promised_id(version)?;
         let version = TagVersion::read(&held);
@@ -461,7 +463,7 @@ impl Writing<'_> {
 }
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
-    /// What content of these sizes adds to the usage of a project.
+    /// Returns the bytes that content of these sizes adds to a project's usage.
     fn added_bytes(&self, project: ProjectNumber, sizes: &BTreeMap<Digest, u64>) -> Result<u64, Failure> {
         let mut adds = 0_u64;
         for (digest, size) in sizes {
@@ -483,7 +485,7 @@ impl View {
     }
 }
 
-/// Each digest once, in the order of its first place.
+/// Removes duplicates, keeping each first occurrence.
 fn once(mut digests: Vec<Digest>) -> Vec<Digest> {
     let mut seen = BTreeSet::new();
     digests.retain(|digest| seen.insert(*digest));

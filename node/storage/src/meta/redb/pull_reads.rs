@@ -1,5 +1,5 @@
-//! The reads of a pull. Each is tried on the [`RowCache`](super::row_cache::RowCache), and repeated in a transaction if a
-//! row is missing there. Owns no state.
+//! The reads of a pull. Each tries the [`RowCache`](super::row_cache::RowCache) first, and is repeated in a transaction
+//! on a miss.
 
 use std::cell::RefCell;
 
@@ -15,16 +15,16 @@ use super::tables::{self, ProjectNumber, StoredRepository, View};
 use crate::meta::rows::{self, HeldRow, ManifestRow, ProjectRow, TagRow};
 use crate::meta::{BlobRow, StoredManifest};
 
-/// Where the rows of one read come from.
+/// The source of the rows for one read.
 pub(super) enum PullRows<'a> {
-    /// A row that is not kept looks absent here, so only a complete answer counts.
+    /// The cache. An uncached row looks absent, so only a complete result counts.
     Kept(&'a KeptRows),
     /// A transaction, and the rows found in it.
     Stored(&'a View, &'a RefCell<Vec<FoundRow>>),
 }
 
 impl Shared {
-    /// The answer of `read`: from memory if it finds all its rows there.
+    /// Runs `read` on the cache, and falls back to the database if a row is missing.
     pub(super) fn read_for_pull<T>(
         &self,
         read: impl Fn(&PullRows<'_>) -> Result<Option<T>, Failure>,
@@ -43,7 +43,7 @@ impl Shared {
 }
 
 impl PullRows<'_> {
-    /// What `take` makes of a row; `None` if there is no such row.
+    /// Maps a row through `take`. Returns `None` if there is no such row.
     fn with<T>(
         &self,
         table: PullTable,
@@ -66,7 +66,7 @@ impl PullRows<'_> {
         self.with(table, key, |value| rows::decode(value))
     }
 
-    /// A row that another row promises: its absence from the database is damage.
+    /// Requires a row that another row references. Its absence from the database is corruption.
     fn promised<T>(&self, table: PullTable, key: &[u8], row: Option<T>) -> Result<Option<T>, Failure> {
         match (self, row) {
             (Self::Stored(view, _), None) => Err(view.pull_table(table)?.damaged(key, "the row is gone")),
@@ -74,7 +74,7 @@ impl PullRows<'_> {
         }
     }
 
-    /// Where the rows of a repository stand in the project that has its name now.
+    /// Resolves a repository in the project that now has its name.
     fn named(&self, name: &RepositoryName) -> Result<Option<StoredRepository>, Failure> {
         self.with(PullTable::NamedProjects, name.project_str().as_bytes(), |value| {
             let number = value[..].try_into().map_err(|_| "the number can't be read")?;

@@ -1,6 +1,7 @@
-//! Reads: each in a read transaction of its own, on the calling thread, beside whatever is being written.
+//! Reads, each in its own transaction on the calling thread, concurrent with writes.
 //!
-//! Owns no state. The reads of pulls are in `pull_reads`. A read opens only the tables it needs: opening one costs as much as a lookup.
+//! The reads of pulls are in `pull_reads`. A read opens only the tables it needs: opening one costs as much as a
+//! lookup.
 
 use protocol::record::{RecordId, ScopeId, StoredRecord};
 use protocol::view::{ProjectFacts, Topic, TopicView};
@@ -15,12 +16,12 @@ use crate::meta::{
     TagVersion, TextRoom, Verdict, pushed_as,
 };
 
-/// What [`crate::meta::MetaStore::hold_blob`] finds before it decides whether to write.
+/// The result of the read phase of [`crate::meta::MetaStore::hold_blob`].
 #[derive(Debug)]
 pub(super) enum Hold {
-    /// Nothing to write: this is the answer.
+    /// No write is needed, and this is the result.
     Known(Option<BlobRow>),
-    /// The lease has to be made longer first.
+    /// The lease must be extended first.
     Extend,
 }
 
@@ -52,7 +53,7 @@ impl View {
         }
     }
 
-    /// Whether the bytes of a manifest are held for a project, whatever its name means.
+    /// Whether a manifest's bytes are stored for a project, even if it has lost its name.
     pub(super) fn holds_manifest(&self, link: &LinkOf, digest: &Digest) -> Result<bool, Failure> {
         let Some(project) = self.project_number(&link.project)? else { return Ok(false) };
         let at = StoredRepository { project, name: link.repository.clone() };
@@ -74,7 +75,7 @@ impl View {
         after: Option<&(RepositoryName, Digest)>,
         limit: usize,
     ) -> Result<Listing<(RepositoryName, Digest)>, Failure> {
-        // Behind those of all projects of that name.
+        // Start after this key in all projects of that name.
         let after = after.map(|(name, digest)| tables::join(&[&tables::absent_by_name(name, digest), &[u8::MAX; 9]]));
         let named = self.named_projects()?;
         let mut listing = Listing { items: Vec::new(), more: false };
@@ -184,7 +185,7 @@ impl View {
         };
         let (holders, mut is_there) = (self.holders()?, false);
         for kind in [Kind::Blob, Kind::Manifest] {
-            // Names below the project follow each other.
+            // The project's repository names are contiguous.
             let below = tables::join(&[&tables::holders(digest, kind), name.as_str().as_bytes(), b"/"]);
             holders.scan(&below, None, |rest, _| {
                 is_there = rest.ends_with(&project.key());
@@ -365,7 +366,7 @@ impl View {
         let key = tables::item(&at, digest);
         let Some(link) = self.links()?.get::<LinkRow>(&key)? else { return Ok(Hold::Known(None)) };
         let blob = self.held()?.promised::<HeldRow>(&digest.to_key())?.blob;
-        // Nobody can rely on damaged bytes: they have to be pushed again, and that leases.
+        // A damaged blob needs no lease: it must be pushed again, and that creates one.
         if blob.quarantined.is_some() || link.lease >= until || self.pins()?.any(&key)? {
             return Ok(Hold::Known(Some(blob)));
         }

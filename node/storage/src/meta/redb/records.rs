@@ -1,6 +1,6 @@
-//! How records and the view of them stand in the tables. Owns no state.
+//! The table layout of records and their view.
 //!
-//! Records and authors have numbers, given out once and never again, so that the many keys that name one are short.
+//! Records and authors get numbers that are never reused, so that the many keys that reference them are short.
 
 use protocol::identity::NodeKey;
 use protocol::record::{
@@ -15,14 +15,14 @@ use super::failure::Failure;
 use super::tables::{self, Rows, Tables};
 use crate::meta::rows;
 
-/// Bytes of the length that stands before a header.
+/// The size of a header's length prefix.
 const LENGTH: usize = 4;
-/// What follows a header whose value is here.
+/// The flag after a header whose value is stored.
 const VALUE: u8 = 1;
-/// What follows one that has none, or whose value is gone.
+/// The flag after a header whose value is absent or gone.
 const BARE: u8 = 0;
 
-/// The row of a record.
+/// Encodes the row of a record.
 pub(super) fn stored(record: &Record, value: Option<&[u8]>) -> Vec<u8> {
     let header = record.as_bytes();
     // A header has a few KiB at most.
@@ -30,7 +30,7 @@ pub(super) fn stored(record: &Record, value: Option<&[u8]>) -> Vec<u8> {
     tables::join(&[&len, header, &[if value.is_some() { VALUE } else { BARE }], value.unwrap_or_default()])
 }
 
-/// Reads what [`stored`] wrote, and that the value is the one the header names.
+/// Decodes a row written by [`stored`], and checks that the value matches the header.
 fn read_stored(row: &[u8]) -> Result<StoredRecord, &'static str> {
     let (len, rest) = row.split_first_chunk::<LENGTH>().ok_or("the row is cut short")?;
     let len = usize::try_from(u32::from_be_bytes(*len)).map_err(|_| "the header is too long")?;
@@ -47,16 +47,17 @@ fn read_stored(row: &[u8]) -> Result<StoredRecord, &'static str> {
     Ok(StoredRecord { record, value: value.map(std::sync::Arc::from) })
 }
 
-/// What is kept of a record by its name, here or only named by others. Written once, and once more when it comes.
+/// The row of a record id, whether the record is stored or only referenced. Written once, and again when the record
+/// arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NumberRow {
     /// Its number.
     pub(super) number: u64,
-    /// Where it stands, once it is here and this version can read it.
+    /// Its position, once it is stored and this version can read it.
     pub(super) place: Option<Place>,
 }
 
-/// Where a version stands among those of its topic. Topic and author by number.
+/// A version's position within its topic. Topic and author are numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Place {
     pub(super) topic: u64,
@@ -64,16 +65,16 @@ pub(super) struct Place {
     pub(super) position: Position,
 }
 
-/// What is kept of a version.
+/// The row of a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct VersionRow {
-    /// When, as its author says.
+    /// The time according to its author.
     pub(super) time: HybridTime,
-    /// How it stands in the view, once it is in it.
+    /// Its state in the view, once it is in it.
     pub(super) seen: Option<Seen>,
 }
 
-/// A [`VersionState`] without the record's own name and time.
+/// A [`VersionState`] without the record's id and time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Seen {
     void: Option<VoidReason>,
@@ -89,19 +90,19 @@ impl VersionRow {
         Self { time: rank.time, seen: Some(Seen { void, epoch: rank.epoch, deletes, head, circular }) }
     }
 
-    /// How the version with this name stands.
+    /// Returns the state of the version with this id.
     pub(super) fn standing(&self, id: RecordId) -> Option<VersionState> {
         let Seen { void, epoch, deletes, head, circular } = self.seen?;
         Some(VersionState { void, rank: Rank { epoch, time: self.time, id }, deletes, head, circular })
     }
 }
 
-/// What the keys of one kind of thing in a scope begin with.
+/// The key prefix of one record kind in a scope.
 pub(super) fn of_kind(scope: &ScopeId, kind: RecordKind) -> Vec<u8> {
     tables::join(&[&scope.0, &kind.0.to_be_bytes()])
 }
 
-/// A topic.
+/// The key of a topic.
 pub(super) fn topic(topic: &Topic) -> Vec<u8> {
     tables::join(&[&of_kind(&topic.scope, topic.kind), topic.key.as_bytes()])
 }
@@ -114,35 +115,35 @@ pub(super) fn read_topic(bytes: &[u8]) -> Option<Topic> {
     Some(Topic { scope: ScopeId(*scope), kind: RecordKind(u16::from_be_bytes(*kind)), key })
 }
 
-/// The parts of what is kept of a topic: side by side, so that a new version touches one page of it.
+/// The tags of a topic's rows. The rows are adjacent, so that a new version touches one page.
 const VIEW: u8 = 0;
 /// See [`VIEW`].
 const VERSION: u8 = 1;
 /// See [`VIEW`].
 const HEAD: u8 = 2;
 
-/// What holds of a topic.
+/// The key of a topic's view.
 pub(super) fn view(topic: u64) -> Vec<u8> {
     tables::join(&[&topic.to_be_bytes(), &[VIEW]])
 }
 
-/// What the versions of a topic begin with.
+/// The key prefix of a topic's versions.
 fn versions(topic: u64) -> Vec<u8> {
     tables::join(&[&topic.to_be_bytes(), &[VERSION]])
 }
 
-/// What the heads of a topic begin with, the deletes or the others.
+/// The key prefix of a topic's heads, either the deletes or the others.
 fn heads(topic: u64, deletes: bool) -> Vec<u8> {
     tables::join(&[&topic.to_be_bytes(), &[HEAD, u8::from(deletes)]])
 }
 
-/// A head. The greatest sorts first.
+/// The key of a head. The greatest sorts first.
 pub(super) fn head(topic: u64, deletes: bool, rank: &Rank) -> Vec<u8> {
     let (epoch, time) = (u32::MAX - rank.epoch, u64::MAX - rank.time.0);
     tables::join(&[&heads(topic, deletes), &epoch.to_be_bytes(), &time.to_be_bytes(), &rank.id.0.map(|byte| !byte)])
 }
 
-/// Reads what stands behind the topic of a head.
+/// Decodes the part of a head's key after the prefix.
 fn read_head(rest: &[u8]) -> Option<Rank> {
     let (epoch, rest) = rest.split_first_chunk::<4>()?;
     let (time, id) = rest.split_first_chunk::<8>()?;
@@ -151,28 +152,28 @@ fn read_head(rest: &[u8]) -> Option<Rank> {
     Some(Rank { epoch, time, id: RecordId(id.map(|byte| !byte)) })
 }
 
-/// What the versions that an author's life has of a topic begin with.
+/// The key prefix of a topic's versions from one incarnation of an author.
 pub(super) fn line(topic: u64, author: u64, incarnation: Incarnation) -> Vec<u8> {
     tables::join(&[&versions(topic), &author.to_be_bytes(), &incarnation.0.to_be_bytes()])
 }
 
-/// A version of a topic under its author and place.
+/// The key of a version, by topic, author and position.
 pub(super) fn version(place: &Place, number: u64) -> Vec<u8> {
     let line = line(place.topic, place.author, place.position.incarnation);
     tables::join(&[&line, &place.position.seq.to_be_bytes(), &number.to_be_bytes()])
 }
 
-/// A record under one that it names as its predecessor.
+/// The key of a record under one of its predecessors.
 pub(super) fn follower(prev: u64, number: u64) -> Vec<u8> {
     tables::join(&[&prev.to_be_bytes(), &number.to_be_bytes()])
 }
 
-/// A record under its author and place.
+/// The key of a record by author and position.
 pub(super) fn place(author: u64, position: Position, number: u64) -> Vec<u8> {
     tables::join(&[&places(author, position), &number.to_be_bytes()])
 }
 
-/// What the records of an author at a place begin with.
+/// The key prefix of an author's records at one position.
 pub(super) fn places(author: u64, position: Position) -> Vec<u8> {
     let Position { incarnation, seq } = position;
     tables::join(&[&author.to_be_bytes(), &incarnation.0.to_be_bytes(), &seq.to_be_bytes()])
@@ -183,12 +184,12 @@ pub(super) fn read_number(bytes: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(bytes.try_into().ok()?))
 }
 
-/// A record under its scope and time.
+/// The key of a record by scope and time.
 pub(super) fn moment(scope: &ScopeId, time: HybridTime, id: &RecordId) -> Vec<u8> {
     tables::join(&[&scope.0, &time.0.to_be_bytes(), &id.0])
 }
 
-/// Reads the id of what [`moment`] wrote.
+/// Reads the id from a key written by [`moment`].
 pub(super) fn read_moment(key: &[u8]) -> Option<RecordId> {
     Some(RecordId(key.get(40..)?.try_into().ok()?))
 }
@@ -207,12 +208,12 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Library<'_, T> {
         read_stored(&row).map(Some).map_err(|why| self.records.damaged(&key, why))
     }
 
-    /// A record that another row promises, by number.
+    /// Reads by number a record that must exist, because another row references it.
     pub(super) fn promised(&self, number: u64) -> Result<StoredRecord, Failure> {
         self.at(number)?.ok_or_else(|| self.records.damaged(&number.to_be_bytes(), "the record is gone"))
     }
 
-    /// A record.
+    /// Reads a record by id.
     pub(super) fn get(&self, id: &RecordId) -> Result<Option<StoredRecord>, Failure> {
         let Some(NumberRow { number, .. }) = self.numbers.get(&id.0)? else { return Ok(None) };
         let held = self.at(number)?;
@@ -222,14 +223,14 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Library<'_, T> {
         Ok(held)
     }
 
-    /// A record that another row promises.
+    /// Reads by id a record that must exist, because another row references it.
     pub(super) fn promised_id(&self, id: &RecordId) -> Result<StoredRecord, Failure> {
         self.get(id)?.ok_or_else(|| self.numbers.damaged(&id.0, "the record is gone"))
     }
 }
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
-    /// The versions of a topic with their times, from the table of what is kept of topics.
+    /// Reads a topic's versions with their times from the table of per-topic state.
     pub(super) fn versions_of(&self, topic: u64) -> Result<Vec<(VersionRow, u64)>, Failure> {
         let page = self.page(&versions(topic), None, usize::MAX, |rest, row| {
             let number = rest.get(24..).and_then(read_number).ok_or("the version can't be read")?;
@@ -246,18 +247,18 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
         Ok(page.items)
     }
 
-    /// A row that is a number.
+    /// Reads a row that is a number.
     pub(super) fn number(&self, key: &[u8]) -> Result<Option<u64>, Failure> {
         let Some(number) = self.raw(key)? else { return Ok(None) };
         read_number(&number).map(Some).ok_or_else(|| self.damaged(key, "the number can't be read"))
     }
 
-    /// What holds of a topic, from the table of what is kept of topics.
+    /// Reads a topic's view from the table of per-topic state.
     pub(super) fn view_of(&self, topic: u64) -> Result<Option<TopicView>, Failure> {
         self.get(&view(topic))
     }
 
-    /// The numbers behind a prefix, at the end of the keys.
+    /// Returns the numbers at the end of the keys with this prefix.
     pub(super) fn numbers_behind(&self, prefix: &[u8]) -> Result<Vec<u64>, Failure> {
         let page = self.page(prefix, None, usize::MAX, |rest, _| {
             read_number(rest).map(Some).ok_or_else(|| "the number can't be read".into())
@@ -267,13 +268,12 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
 }
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
-    /// Where records are found.
+    /// Returns the tables for record lookups.
     pub(super) const fn library(&self) -> Library<'_, T> {
         Library { numbers: &self.numbers, records: &self.records }
     }
 
-    /// The numbers of all records that count for nothing: of a format that could not be read, not in the view, or void
-    /// there.
+    /// Returns the numbers of all records without effect: in a format that could not be read, not in the view, or void.
     pub(super) fn idle(&self) -> Result<Vec<u64>, Failure> {
         let unread = self.numbers.page(&[], None, usize::MAX, |_, row| {
             let row: NumberRow = rows::decode(row)?;
@@ -281,7 +281,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
         })?;
         let mut idle = Vec::new();
         for number in unread.items {
-            // Others may be named by records that are here, and nothing more.
+            // The others are only referenced by stored records.
             if self.records.has(&number.to_be_bytes())? {
                 idle.push(number);
             }
@@ -309,7 +309,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
         Ok(page.items)
     }
 
-    /// The number of an author who ever wrote anything that is here.
+    /// Returns an author's number, if any of its records is stored.
     pub(super) fn author_number(&self, author: &NodeKey) -> Result<Option<u64>, Failure> {
         self.authors.number(&author.0)
     }

@@ -1,4 +1,4 @@
-//! Which manifests speak about another, read from the keys of their rows alone.
+//! Lists a manifest's referrers from the row keys alone.
 
 use protocol::{Digest, RepositoryName};
 

@@ -1,7 +1,8 @@
-//! The rows of remote manifests ([`crate::meta::RemoteManifests`]), made from their records.
+//! The rows of remote manifests ([`crate::meta::RemoteManifests`]), derived from their records.
 //!
-//! A site has them for every image of its projects, so they are few and small: one in `absent`, one on the shelf or
-//! among the referrers, and the [`super::claims`]. The row in `absent` is empty while no record describes the manifest.
+//! A site has them for every image of its projects, so they are few and small: one in `absent`, one in the artifact
+//! listing or among the referrers, and the [`super::claims`]. The row in `absent` is empty while no record describes
+//! the manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
@@ -70,7 +71,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
         row.map(|row| rows::decode(&row).map_err(|why| self.damaged(&key, &why))).transpose()
     }
 
-    /// From the table of absent manifests: a remote one as it is listed.
+    /// Reads a remote manifest's listing row from the table of absent manifests.
     pub(super) fn remote(&self, at: &StoredRepository, digest: &Digest) -> Result<Option<ManifestRow>, Failure> {
         Ok(self.remote_row(at, digest)?.map(RemoteRow::listed))
     }
@@ -99,7 +100,7 @@ impl View {
         (after, limit): (Option<&Digest>, usize),
         takes: impl Fn(&Digest, &ManifestRow) -> Result<bool, Failure>,
     ) -> Result<Listing<(Digest, ManifestRow)>, Failure> {
-        // Behind the keys of that digest in all projects.
+        // Start after the keys of that digest in all projects.
         let after = after.map(|digest| tables::join(&[&digest.to_key(), &[u8::MAX; 9]]));
         let mut items = Vec::new();
         for location in locations {
@@ -131,7 +132,7 @@ impl View {
 }
 
 impl Writing<'_> {
-    /// Brings the rows that stand in for a manifest's content at other sites in line with its records.
+    /// Updates the rows that represent a manifest's remote content to match its records.
     pub(super) fn follow_remote(
         &mut self,
         scope: &ScopeId,
@@ -263,7 +264,8 @@ impl Writing<'_> {
         })
     }
 
-    /// An index may be listed before its children. Only its own size follows, not that of an index above it.
+    /// Resizes a child's parents, since an index may be listed before its children. Does not propagate to indexes above
+    /// them.
     pub(super) fn resize_parents(
         &mut self,
         at: &StoredRepository,
@@ -281,7 +283,8 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// The bytes of a manifest are being stored: ends its absence and wants what belongs to it. Returns how it was listed.
+    /// Ends the absence of a manifest whose bytes are being stored, and marks related manifests as wanted. Returns its
+    /// old listing row.
     pub(super) fn end_absence(
         &mut self,
         at: &StoredRepository,
@@ -317,7 +320,7 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// Wants a remote manifest that is a referrer, a child or an attachment of a stored one.
+    /// Marks a remote manifest as wanted if it is a referrer, a child or an attachment of a stored one.
     pub(super) fn want_if_related(&mut self, at: &StoredRepository, digest: &Digest) -> Result<(), Failure> {
         let Some(row) = self.tables.absent.remote_row(at, digest)? else { return Ok(()) };
         let key = tables::item(at, digest);
@@ -335,7 +338,7 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// A blob was linked into a repository. If only remote manifests name it, one is wanted to pin it.
+    /// Handles a newly linked blob. If only remote manifests reference it, one is marked as wanted, to pin it.
     pub(super) fn blob_linked(&mut self, at: &StoredRepository, blob: &Digest) -> Result<(), Failure> {
         if self.note_images_of(at, blob)? {
             return Ok(());
@@ -344,7 +347,7 @@ impl Writing<'_> {
         recorded.and_then(|recorded| recorded.manifest).map_or(Ok(()), |manifest| self.want(at, &manifest))
     }
 
-    /// A blob went into quarantine, or came out of it.
+    /// Handles a blob that entered or left the quarantine.
     pub(super) fn blob_health_changed(&mut self, blob: &Digest) -> Result<(), Failure> {
         let prefix = tables::holders(blob, Kind::Blob);
         for at in self.tables.holders.page(&prefix, None, usize::MAX, |at, _| Ok(tables::read_by_name(at)))?.items {
@@ -353,7 +356,7 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// Notes the images that pin a blob as changed; whether there are any.
+    /// Marks the images that pin a blob as changed. Returns whether there are any.
     fn note_images_of(&mut self, at: &StoredRepository, blob: &Digest) -> Result<bool, Failure> {
         let (images, mut any) = (&mut self.images, false);
         self.tables.pins.scan(&tables::item(at, blob), None, |image, _| {
@@ -366,13 +369,13 @@ impl Writing<'_> {
         Ok(any)
     }
 
-    /// Makes the rows of this module if the store has never had them. The count marks that, and writing it also commits
-    /// the tables that the store lacked.
+    /// Builds this module's rows if the store has never had them. The count marks that, and writing it also commits the
+    /// tables that the store lacked.
     pub(super) fn ensure_remote_index(&mut self) -> Result<(), Failure> {
         if self.tables.totals.has(REMOTE_COUNT)? { Ok(()) } else { self.index_remote_manifests() }
     }
 
-    /// Makes the rows of this module for metadata of version 0.2, which has none.
+    /// Builds this module's rows for metadata of version 0.2, which has none.
     pub(super) fn index_remote_manifests(&mut self) -> Result<(), Failure> {
         if !self.tables.totals.has(REMOTE_COUNT)? {
             self.tables.totals.put(REMOTE_COUNT, &0_u64)?;

@@ -1,8 +1,9 @@
-//! The rows that pulls read, kept in memory. A pull of a known manifest or blob then needs no transaction.
+//! A cache of the rows that pulls read, so that a pull of a known manifest or blob needs no transaction.
 //!
-//! Every kept row equals the committed one but for its time of the last pull, also during a commit: the writer takes the rows that it changes out before it
-//! commits, and none of them comes back until the commit is over. So the rows read under one lock are one state of the
-//! store. Absent rows are not kept. The cache holds no rights: a pull gets its permit first, each time.
+//! Every cached row equals the committed one, except for its last pull time, even during a commit: the writer evicts
+//! the rows that it changes before it commits, and none is cached again until the commit ends. So the rows read under
+//! one lock are one state of the store. Absent rows are not cached. Neither are rights: each pull gets its permit
+//! first.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{PoisonError, RwLockWriteGuard};
@@ -10,7 +11,7 @@ use std::sync::{PoisonError, RwLockWriteGuard};
 use bytes::Bytes;
 use ground::cost::RwLock;
 
-/// A table whose rows are kept.
+/// A table whose rows are cached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PullTable {
     Projects,
@@ -28,7 +29,7 @@ const TABLES: usize = PullTable::Held as usize + 1;
 /// Larger rows are read from the database each time.
 const LARGEST_ROW: usize = 64 << 10;
 
-/// What a row takes besides its key and value: its place in the map, and the allocator's share.
+/// The memory per row besides key and value: its map slot and allocator overhead.
 const OVERHEAD: usize = 112;
 
 /// A transaction that changes more rows of a table empties that table's cache.
@@ -71,17 +72,17 @@ pub(super) struct FoundRow {
     pub(super) value: Bytes,
 }
 
-/// Rises at the end of each commit. Rows read before that may be outdated.
+/// A counter that increases at the end of each commit. Rows read before that may be stale.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Epoch(u64);
 
-/// The kept rows.
+/// The cached rows.
 #[derive(Debug, Default)]
 pub(super) struct KeptRows {
     tables: [HashMap<Box<[u8]>, Bytes>; TABLES],
     bytes: usize,
     epoch: Epoch,
-    /// What the running commit changes.
+    /// The keys that the running commit changes.
     committing: Vec<(PullTable, ChangedKeys)>,
 }
 
@@ -115,7 +116,7 @@ impl KeptRows {
     }
 }
 
-/// See the module.
+/// A cache of the rows that pulls read.
 #[derive(Debug)]
 pub(super) struct RowCache {
     rows: RwLock<KeptRows>,
@@ -148,7 +149,7 @@ impl RowCache {
         read(&self.rows.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Keeps the rows of a read transaction that began after `epoch` was seen.
+    /// Caches the rows of a read transaction that began after `epoch` was read.
     pub(super) fn keep(&self, epoch: Epoch, found: Vec<FoundRow>) {
         if found.is_empty() {
             return;
@@ -170,7 +171,7 @@ impl RowCache {
         }
     }
 
-    /// Takes out what a transaction has changed. Call it before the commit, and keep the result until after it.
+    /// Evicts the rows that a transaction changed. Call it before the commit, and hold the guard until after it.
     pub(super) fn begin_commit(&self, changed: Vec<(PullTable, ChangedKeys)>) -> Committing<'_> {
         let mut rows = self.write();
         for (table, keys) in &changed {
@@ -187,7 +188,7 @@ impl RowCache {
         Committing(self)
     }
 
-    /// Forgets everything: after a failed commit, the database may open with or without it.
+    /// Empties the cache. After a failed commit, the database may reopen with or without that commit.
     pub(super) fn clear(&self) {
         let mut rows = self.write();
         *rows = KeptRows { epoch: Epoch(rows.epoch.0 + 1), ..KeptRows::default() };

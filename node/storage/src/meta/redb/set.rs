@@ -1,7 +1,7 @@
-//! The records of one write transaction and the view kept of them, as the machines of the mesh see them.
+//! Exposes the records and stored view of one write transaction to the protocol's state machines.
 //!
-//! Owns the first failure it met, and what it remembers of the topic it was last asked about. The machines know no
-//! failure: what met one counts as absent, and whoever used this asks [`Set::end`] before relying on what came out.
+//! Holds the first failure, and caches the last topic looked up. The state machines are infallible, so a failed read
+//! looks absent, and callers must check [`Set::end`] before relying on the result.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ use super::failure::Failure;
 use super::records::{self, NumberRow, VersionRow};
 use super::tables::{self, Rows, Tables, Writable};
 
-/// The set and its view. See the module.
+/// The record set and stored view of one write transaction.
 #[derive(Debug)]
 pub(super) struct Set<'a, 't>(RefCell<Open<'a, 't>>);
 
@@ -23,13 +23,13 @@ pub(super) struct Set<'a, 't>(RefCell<Open<'a, 't>>);
 struct Open<'a, 't> {
     tables: &'a mut Tables<Writable<'t>>,
     numbers: &'a mut u64,
-    /// The topic last asked about, and its number: one insert asks about it a dozen times.
+    /// The last topic looked up, and its number. One insert looks it up a dozen times.
     last: Option<(Topic, u64)>,
     failure: Option<Failure>,
 }
 
 impl<'t> Tables<Writable<'t>> {
-    /// The number of a record, given to it when it has none.
+    /// Returns the number of a record, allocating one if needed.
     pub(super) fn number(&mut self, id: &RecordId, numbers: &mut u64) -> Result<NumberRow, Failure> {
         if let Some(row) = self.numbers.get(&id.0)? {
             return Ok(row);
@@ -39,12 +39,12 @@ impl<'t> Tables<Writable<'t>> {
         Ok(row)
     }
 
-    /// The number of a topic, given to it when it has none.
+    /// Returns the number of a topic, allocating one if needed.
     pub(super) fn topic(&mut self, topic: &Topic, numbers: &mut u64) -> Result<u64, Failure> {
         numbered(&mut self.topics, &records::topic(topic), numbers)
     }
 
-    /// The number of an author, given to it when it has none.
+    /// Returns the number of an author, allocating one if needed.
     pub(super) fn author(&mut self, author: &NodeKey, numbers: &mut u64) -> Result<u64, Failure> {
         numbered(&mut self.authors, &author.0, numbers)
     }
@@ -78,7 +78,7 @@ impl<'t> Tables<Writable<'t>> {
         Ok(page.items)
     }
 
-    /// The topics of a kind in a scope whose key starts with these bytes, ascending, with what holds of them.
+    /// Lists the topics of a kind in a scope whose key starts with `prefix`, ascending, with their views.
     fn views(&self, scope: &ScopeId, kind: RecordKind, prefix: &[u8]) -> Result<Vec<(RecordKey, TopicView)>, Failure> {
         let prefix = tables::join(&[&records::of_kind(scope, kind), prefix]);
         let page = self.topics.page(&prefix, None, usize::MAX, |rest, number| {
@@ -103,19 +103,19 @@ fn numbered(table: &mut Rows<Writable<'_>>, key: &[u8], numbers: &mut u64) -> Re
     Ok(number)
 }
 
-/// The next number.
+/// Allocates the next number.
 pub(super) const fn next(numbers: &mut u64) -> u64 {
     *numbers += 1;
     *numbers
 }
 
 impl<'a, 't> Set<'a, 't> {
-    /// The set in these tables; `numbers` counts what was given out.
+    /// Creates the set over these tables. `numbers` is the allocation counter.
     pub(super) const fn new(tables: &'a mut Tables<Writable<'t>>, numbers: &'a mut u64) -> Self {
         Self(RefCell::new(Open { tables, numbers, last: None, failure: None }))
     }
 
-    /// Whether everything could be read and written.
+    /// Returns the first read or write failure, if any.
     pub(super) fn end(self) -> Result<(), Failure> {
         self.0.into_inner().failure.map_or(Ok(()), Err)
     }
@@ -139,7 +139,7 @@ impl Open<'_, '_> {
         Ok(number)
     }
 
-    /// As [`Open::number`], given when there is none.
+    /// Like [`Open::number`], but allocates a number if needed.
     fn made(&mut self, topic: &Topic) -> Result<u64, Failure> {
         match self.number(topic)? {
             Some(number) => Ok(number),
@@ -147,7 +147,7 @@ impl Open<'_, '_> {
         }
     }
 
-    /// The keys of a line begin with this; `None` when there is none.
+    /// Returns the key prefix of a line, or `None` if there is no such line.
     fn line(&mut self, line: &AuthorLine) -> Result<Option<Vec<u8>>, Failure> {
         let (Some(topic), Some(author)) = (self.number(&line.topic)?, self.tables.author_number(&line.author)?) else {
             return Ok(None);
@@ -255,7 +255,7 @@ impl ViewStore for &Set<'_, '_> {
     }
 
     fn is_followed(&self, line: &AuthorLine, seq: u64) -> bool {
-        // None has the last number, so this is behind all at the place itself.
+        // No record has the maximum number, so this key sorts after all at that position.
         let after = tables::join(&[&seq.to_be_bytes(), &[u8::MAX; 8]]);
         self.with(|open| match open.line(line)? {
             Some(line) => open.tables.kept.any_after(&line, &after),
@@ -263,8 +263,8 @@ impl ViewStore for &Set<'_, '_> {
         })
     }
 
-    /// Nothing: a record is found under its place from when it is kept. One that is not in the view yet makes whoever
-    /// asks compute the topic as a whole, and it with it.
+    /// Does nothing: a record is indexed by position as soon as it is stored. If it is not in the view yet, a lookup
+    /// recomputes the whole topic, including it.
     fn put_place(&mut self, _: &AuthorLine, _: u64) {}
 
     fn project(&self, scope: &ScopeId) -> Option<ProjectFacts> {

@@ -1,9 +1,9 @@
 //! The open database, shared by readers and the writer.
 //!
-//! Owns the database handle and what becomes of it when the engine fails to write; it refuses reads from the disk as
-//! well then. After a write that found no room the database is opened again over the same file and goes on: nothing
-//! unsynced was relied on. After any other failure the store is read-only, and so that pulls go on, the database is
-//! opened over [`Frozen`], which lets no write through to the disk.
+//! Owns the database handle and its recovery after a failed write, when redb also refuses reads from the disk. If the
+//! disk was full, the database is reopened on the same file and continues, since nothing unsynced was relied on. After
+//! any other failure the store is read-only. So that pulls continue, the database is then reopened on [`Frozen`], which
+//! passes no write to the disk.
 
 use std::sync::{Arc, PoisonError, RwLockReadGuard};
 
@@ -20,7 +20,7 @@ use super::tables::View;
 use crate::health::Health;
 use crate::meta::{Author, MetaError};
 
-/// The database and what must be known to open it again.
+/// The database and the parameters for reopening it.
 #[derive(Debug)]
 pub(super) struct Shared {
     open: RwLock<Open>,
@@ -30,9 +30,9 @@ pub(super) struct Shared {
     pub(super) rows: RowCache,
     pub(super) health: Health,
     pub(super) author: Author,
-    /// By the acts of trust that are committed.
+    /// The trust state according to the committed trust records.
     trust: RwLock<Arc<MeshTrust>>,
-    /// Committed changes of images that nobody has taken yet.
+    /// Committed image changes that have not been consumed yet.
     pub(super) images: ground::cost::Mutex<crate::meta::ImageChanges>,
     /// Counts commits that changed something.
     pub(super) commits: watch::Sender<u64>,
@@ -84,12 +84,12 @@ impl Shared {
         })
     }
 
-    /// Who may write what, by what is committed.
+    /// Returns the committed trust state.
     pub(super) fn trust(&self) -> Arc<MeshTrust> {
         Arc::clone(&self.trust.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Acts of trust were committed: this follows from them.
+    /// Publishes the trust state after trust records were committed.
     pub(super) fn put_trust(&self, trust: Arc<MeshTrust>) {
         *self.trust.write().unwrap_or_else(PoisonError::into_inner) = trust;
     }
@@ -115,15 +115,15 @@ impl Shared {
         Ok(self.opened().database.begin_read()?)
     }
 
-    /// A write transaction as every one of this engine is: two-phase, and quick to recover from.
+    /// Begins a write transaction with two-phase commit and quick repair.
     pub(super) fn begin_write(&self) -> Result<WriteTransaction, Failure> {
         begin_write(&self.opened().database)
     }
 
-    /// Deals with an engine that failed; every write transaction is gone. Returns whether it was for want of room
-    /// alone, so that the store goes on; else the store is read-only from now on, and stays readable.
+    /// Handles an engine failure, once all write transactions are gone. Returns `true` if the disk was only full and
+    /// the store continues. Otherwise the store becomes read-only.
     pub(super) fn fail(&self, failure: &Failure) -> bool {
-        // Readers wait for the few milliseconds it takes, instead of meeting the failed engine.
+        // Readers wait a few milliseconds for this instead of hitting the failed engine.
         let mut open = self.open.write().unwrap_or_else(PoisonError::into_inner);
         let goes_on = self.open_again(&mut open, failure);
         self.rows.clear();

@@ -1,8 +1,7 @@
-//! What listings show: the numbers, the shelf of artifacts and the counts of each repository, written and read.
+//! Reads and writes the listing data of each repository: ids, the artifact listing and counts.
 //!
-//! Owns no state. An artifact is on the shelf of its repository when it speaks about no other manifest, and a tag names it
-//! or no live manifest does; whoever changes one of these puts it there or takes it away, so that a page and its total
-//! cost no scan.
+//! An artifact is listed if it has no subject, and is either tagged or not referenced by a live manifest. Code that
+//! changes one of these conditions updates the listing, so that a page and its total need no scan.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +21,7 @@ use crate::meta::{
 };
 
 impl Writing<'_> {
-    /// The next number.
+    /// Allocates the next id.
     pub(super) fn next_id(&mut self) -> Result<u32, Failure> {
         if self.totals.ids >= MAX_ID {
             return Err(Failure::Damaged(format!(
@@ -33,7 +32,7 @@ impl Writing<'_> {
         Ok(self.totals.ids)
     }
 
-    /// Makes the rows of a repository that has none.
+    /// Creates the rows of a new repository.
     pub(super) fn make_repository(&mut self, at: &StoredRepository, time: Timestamp) -> Result<(), Failure> {
         let id = self.next_id()?;
         let row = RepositoryRow {
@@ -61,7 +60,7 @@ impl Writing<'_> {
         self.change_usage(at.project, |usage| usage.repositories += 1)
     }
 
-    /// Removes them.
+    /// Removes the rows of a repository.
     fn forget_repository(&mut self, at: &StoredRepository, id: u32) -> Result<(), Failure> {
         self.tables.repositories.remove(&at.key())?;
         self.tables.project_repositories.remove(&tables::project_repository(at.project, id))?;
@@ -69,7 +68,7 @@ impl Writing<'_> {
         self.change_usage(at.project, |usage| usage.repositories = usage.repositories.saturating_sub(1))
     }
 
-    /// Lets a project be found by its name, with all its repositories, or no more.
+    /// Adds a project and all its repositories to the name index, or removes them.
     pub(super) fn name_project(
         &mut self,
         name: &ProjectName,
@@ -104,7 +103,7 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// Changes the row of a repository; whether it has one.
+    /// Changes the row of a repository. Returns whether it has one.
     pub(super) fn change_repository(
         &mut self,
         at: &StoredRepository,
@@ -117,7 +116,7 @@ impl Writing<'_> {
         Ok(true)
     }
 
-    /// Puts an artifact on the shelf, or takes it away, as what names it says.
+    /// Lists or unlists an artifact according to its references.
     pub(super) fn shelve(&mut self, at: &StoredRepository, digest: &Digest) -> Result<(), Failure> {
         let key = tables::item(at, digest);
         let Some(row) = self.tables.listed(at, digest)? else { return Ok(()) };
@@ -126,7 +125,7 @@ impl Writing<'_> {
         self.put_on_shelf(at, &row, digest, stands)
     }
 
-    /// Puts an artifact on the shelf, or takes it away.
+    /// Adds an artifact to the listing, or removes it.
     pub(super) fn put_on_shelf(
         &mut self,
         at: &StoredRepository,
@@ -222,7 +221,7 @@ impl Writing<'_> {
         self.tables.tags.page(&tables::repository(at), after, most, |tag, _| tag_name(tag).map(Some))
     }
 
-    /// The manifests of a repository that records speak about, alive or not.
+    /// Lists the manifests of a repository that have records, alive or not.
     fn manifests_said_after(
         &self,
         scope: ScopeId,
@@ -269,7 +268,8 @@ impl Writing<'_> {
 }
 
 impl View {
-    /// Where the rows of a repository, there or not, stand in the project that has its name now; `None`: there is none.
+    /// Resolves a repository, existing or not, in the project that now has its name. Returns `None` if there is no such
+    /// project.
     pub(super) fn named(&self, name: &RepositoryName) -> Result<Option<StoredRepository>, Failure> {
         let project = self.named_projects()?.number(name.project_str().as_bytes())?;
         Ok(project.map(|project| StoredRepository { project: ProjectNumber(project), name: name.clone() }))
@@ -280,7 +280,7 @@ impl View {
         Ok(self.named_projects()?.number(name.as_str().as_bytes())?.map(ProjectNumber))
     }
 
-    /// The number of a project; `None`: nothing is said of it.
+    /// Returns the number of a project, or `None` if it has no records.
     pub(super) fn project_number(&self, scope: &ScopeId) -> Result<Option<ProjectNumber>, Failure> {
         Ok(self.topics()?.number(&records::topic(&Topic::project(*scope)))?.map(ProjectNumber))
     }
@@ -335,7 +335,7 @@ impl View {
         let start = usize::try_from(slice.offset).unwrap_or(usize::MAX).min(found.len());
         let end = start.saturating_add(slice.limit).min(found.len());
         let order = |a: &Found, b: &Found| if find.descending { b.cmp(a) } else { a.cmp(b) };
-        // No more is put in order than is shown.
+        // Sort only the requested page.
         if start > 0 && start < found.len() {
             found.select_nth_unstable_by(start, order);
         }
@@ -353,12 +353,12 @@ impl View {
         Ok(CountedPage { items, total })
     }
 
-    /// The names that are looked for, with what orders them.
+    /// Returns the matching names with their sort keys.
     fn found(&self, find: &FindRepositories) -> Result<Vec<Found>, Failure> {
         let mut found = Vec::new();
         let wanted = |name: &[u8]| tables::text(name).is_some_and(|name| find.takes(name));
         if find.by == RepositoryKey::Created {
-            // The key ends by the number, the last one first.
+            // The key ends with the id, newest first.
             let mut take = |rest: &[u8], name: &[u8]| {
                 if wanted(name)
                     && let Some(id) = rest.last_chunk::<4>()
@@ -505,7 +505,7 @@ impl View {
     }
 }
 
-/// Repositories as they are found by name.
+/// The tables for looking up repositories by name.
 struct Named<'a> {
     table: &'a Rows<Reading>,
     rows: &'a Rows<Reading>,
@@ -521,13 +521,13 @@ impl Named<'_> {
     }
 }
 
-/// What the names of a project's repositories begin with.
+/// The name prefix of a project's repositories.
 fn below(project: &ProjectName) -> Vec<u8> {
     tables::join(&[project.as_str().as_bytes(), b"/"])
 }
 
-/// What the names of these projects' repositories begin with, in the order of the rows: a project's name ends by a slash
-/// there. `None`: all there are.
+/// Returns the name prefixes of these projects' repositories in row order, where a project name ends with a slash.
+/// `None` means all projects.
 fn prefixes(projects: Option<&BTreeSet<ProjectName>>) -> Vec<Vec<u8>> {
     let Some(projects) = projects else { return vec![Vec::new()] };
     let mut prefixes: Vec<Vec<u8>> = projects.iter().map(below).collect();
@@ -535,7 +535,7 @@ fn prefixes(projects: Option<&BTreeSet<ProjectName>>) -> Vec<Vec<u8>> {
     prefixes
 }
 
-/// A repository that was looked for: what orders it, its number when that orders it, its name.
+/// A search result: its sort time, its id if that is the sort key, and its name.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Found(Timestamp, u32, Box<[u8]>);
 

@@ -1,10 +1,10 @@
-//! Taking a snapshot: the rows in which the database differs from an earlier snapshot, its *parent*.
+//! Takes a snapshot: the rows in which the database differs from an earlier snapshot, its *parent*.
 //!
-//! A snapshot is a *chain* of files: one with all rows, then those with differences. The differences are found by reading
-//! chain and database side by side, so commits do no work for snapshots, and damage to the chain is noticed. A file gets
-//! its name when it is complete and synced, and never changes.
+//! A snapshot is a *chain* of files: one with all rows, then those with differences. The differences are found by
+//! reading chain and database side by side, so commits do no work for snapshots, and damage to the chain is detected. A
+//! file gets its name when it is complete and synced, and never changes.
 //!
-//! In a snapshot, a row's key is the name of its table, NUL, and its key there. The name alone stands for the table.
+//! In a snapshot, a row's key is the name of its table, NUL, and its key there. The name alone represents the table.
 
 mod file;
 mod folder;
@@ -27,7 +27,7 @@ use crate::meta::MetaError;
 pub use folder::SnapshotFolder;
 pub use restore::MetadataSnapshot;
 
-/// What a snapshot leaves free on the disk: several full groups of commits.
+/// The disk space that a snapshot leaves free: enough for several full commit groups.
 const LEAVES: u64 = 128 * 1024 * 1024;
 
 /// A file of differences is merged with those after it when they are this many times as large. So the length of a chain, and
@@ -38,12 +38,12 @@ const MERGE_AT: u64 = 3;
 const SHRINKS_BY: u64 = 4;
 
 impl RedbMeta {
-    /// Makes sure that the newest snapshot in `dir` is intact and holds the last committed state, and removes all but `keep`
-    /// snapshots. Blocks on the disk; the pages of that state are not reused meanwhile.
+    /// Ensures that the newest snapshot in `dir` is intact and holds the last committed state, and removes all but
+    /// `keep` snapshots. Blocks on the disk; the pages of that state are not reused meanwhile.
     ///
     /// # Errors
-    /// [`MetaError::Full`] when the snapshot would leave the store too little room, [`MetaError::Engine`] when the disk
-    /// fails. The store goes on, and the newest snapshots stay.
+    /// [`MetaError::Full`] when the snapshot would leave the store too little space, [`MetaError::Engine`] when the
+    /// disk fails. The store keeps working, and the newest snapshots stay.
     pub fn snapshot(&self, dir: &Path, now: Timestamp, keep: usize) -> Result<(), MetaError> {
         let fs = &*self.fs;
         let folder = SnapshotFolder::read(fs, dir)?;
@@ -61,7 +61,7 @@ impl RedbMeta {
             self.write_differences(dir, &part, parents).inspect_err(|_| drop(fs.remove_file(&part)))?;
             fs.rename(&part, &folder.next_path(now, parents.last())).map_err(|error| opening(&part, &error))?;
         }
-        // Also without a new file: a process may have been killed between the rename and the sync.
+        // Sync even without a new file: a process may have been killed between the rename and the sync.
         if self.sync {
             fs.sync_dir(dir).map_err(|error| opening(dir, &error))?;
         }
@@ -79,7 +79,8 @@ impl RedbMeta {
     }
 }
 
-/// On how many files of a chain the next snapshot builds. On none, once the differences are as large as the first file.
+/// Returns the number of chain files that the next snapshot builds on. It is 0 once the differences are as large as the
+/// first file.
 fn files_to_keep(chain: &[CheckedFile]) -> usize {
     let is_outgrown = |at: &usize| {
         let later: u64 = chain[at + 1..].iter().map(|file| file.len).sum();
@@ -113,7 +114,7 @@ fn compare(
     Ok(each_row(state, |key, value| step(Some((key, value))))? && step(None).map_err(disk)?)
 }
 
-/// Visits all that a snapshot holds of a database, in key order. Returns `false` as soon as `visit` does.
+/// Visits all database rows that belong in a snapshot, in key order. Returns `false` as soon as `visit` does.
 fn each_row(state: &ReadTransaction, mut visit: impl FnMut(&[u8], &[u8]) -> io::Result<bool>) -> Result<bool, Failure> {
     let mut all = tables::ALL.to_vec();
     all.sort_by_cached_key(tables::name);
@@ -140,7 +141,8 @@ fn split_key(key: &[u8]) -> (&[u8], Option<&[u8]>) {
     (parts.next().unwrap_or_default(), parts.next())
 }
 
-/// Refuses bytes that would take the room that commits need. A disk that does not tell its room is tried.
+/// Fails if `len` more bytes would use the space that commits need. Succeeds if the disk does not report its free
+/// space.
 fn check_room(fs: &dyn FileSystem, dir: &Path, len: u64) -> io::Result<()> {
     let is_full = fs.space(dir).is_ok_and(|space| space.available < len.saturating_add(LEAVES));
     if is_full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }

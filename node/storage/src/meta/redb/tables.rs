@@ -1,10 +1,10 @@
-//! The tables of the embedded engine and the keys of their rows. Owns no state.
+//! The tables of the embedded engine and the keys of their rows.
 //!
-//! What is in a repository stands under the number of its project and never under the project's name alone: a name can be
-//! given again, and what was in the project before is not in the one that has the name now.
+//! A repository's content is keyed by its project's number, never by the project's name alone: a name can be reused,
+//! and the new project must not inherit the old one's content.
 //!
-//! Keys are bytes: parts joined so that the order of keys is the order of listings. Repository names and tags hold no
-//! NUL, so NUL ends them; a digest in key form tells its own length by its first byte and needs no end.
+//! Keys are bytes, joined so that key order is listing order. Repository names and tags contain no NUL, so NUL
+//! terminates them. A digest's first key byte gives its length, so it needs no terminator.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -38,7 +38,7 @@ macro_rules! tables {
             $($(#[$doc])+ pub(super) $field: Rows<T>,)+
         }
 
-        /// Every table there is, for snapshots.
+        /// All tables, for snapshots.
         pub(super) const ALL: &[Definition] = &[$(TableDefinition::new($name)),+];
 
         impl Tables<Reading> {
@@ -49,7 +49,7 @@ macro_rules! tables {
         }
 
         impl<'t> Tables<Writable<'t>> {
-            /// Opens all tables for writing; makes those that are not there.
+            /// Opens all tables for writing, creating missing ones.
             pub(super) fn write(transaction: &'t WriteTransaction) -> Result<Self, Failure> {
                 let mut all = Self { $($field: Rows::new(transaction.open_table(TableDefinition::new($name))?, $name),)+ };
                 $($(all.$field.changed_keys = Some((PullTable::$kept, ChangedKeys::default()));)?)+
@@ -92,12 +92,12 @@ tables! {
     records = "records_1";
     /// [`super::records::topic`] → its number, eight bytes.
     topics = "record_topics_1";
-    /// What is kept of each topic, by its number: [`super::records::view`] → [`protocol::view::TopicView`],
+    /// Per-topic state, by topic number: [`super::records::view`] → [`protocol::view::TopicView`],
     /// [`super::records::version`] → [`super::records::VersionRow`], [`super::records::head`] → nothing.
     kept = "topics_kept_1";
     /// Record and follower, by number → nothing: which records name one as their predecessor.
     followers = "record_followers_1";
-    /// Author, place and record, by number → nothing: what an author wrote where.
+    /// Author, position and record, by number → nothing: an author's records by position.
     places = "record_places_1";
     /// Author → its number, eight bytes.
     authors = "record_authors_1";
@@ -105,16 +105,16 @@ tables! {
     facts = "project_facts_1";
     /// [`named`] → nothing: the scopes that are bound to a project's name.
     names = "project_scopes_1";
-    /// [`named`] → nothing: those of them of which everything is held on to (`follow.rs`).
+    /// [`named`] → nothing: those scopes whose content is retained (`follow.rs`).
     held_scopes = "scopes_held_1";
-    /// A number given out when a record came → the record's own: the order of arrival.
+    /// Arrival number → record number: the order of arrival.
     arrivals = "record_arrivals_1";
-    /// Record → nothing: what bears on trust.
+    /// Record → nothing: the records that affect trust.
     acts = "trust_acts_1";
     /// [`super::records::moment`] → nothing: the records of a scope by time.
     moments = "record_times_1";
-    /// [`PEN`] → [`crate::meta::author::Pen`], which no copy has; [`CLOCK`] → the last time given out;
-    /// [`KEY`] → the key of the author.
+    /// [`PEN`] → [`crate::meta::author::Pen`], which copies omit; [`CLOCK`] → the last time issued; [`KEY`] → the key
+    /// of the author.
     author = "author_1";
     /// [`crate::meta::entry::key`] → [`rows::EntryRow`].
     entries = "entries_1";
@@ -124,8 +124,8 @@ tables! {
     projects = "projects_1", Projects;
     /// [`ProjectNumber`] → the scope of the project.
     numbered_scopes = "project_numbers_1";
-    /// Project → the [`ProjectNumber`] of the one that has the name now. Who asks by name finds what is in a project by this row
-    /// alone.
+    /// Project name → the [`ProjectNumber`] of the project that now has it. Lookups by name reach a project's content
+    /// only through this row.
     named_projects = "projects_named_1", NamedProjects;
     /// [`ProjectNumber`] → [`rows::UsageRow`].
     usage = "project_usage_2";
@@ -135,11 +135,11 @@ tables! {
     repositories = "repositories_2";
     /// Name of a repository that is listed → the [`ProjectNumber`] of its project, which has its name.
     named_repositories = "repositories_named_1";
-    /// [`repository_id`] → name of a repository that is named, the one numbered last first.
+    /// [`repository_id`] → name of a repository that is reachable by name, newest first.
     repository_ids = "repository_ids_1";
-    /// [`project_repository`] → name of a repository, by project, the one numbered last first.
+    /// [`project_repository`] → name of a repository, by project, newest first.
     project_repositories = "project_repositories_2";
-    /// [`shelved`] → digest of an artifact that is listed, by repository, the one pushed last first.
+    /// [`shelved`] → digest of a listed artifact, by repository, most recently pushed first.
     shelf = "artifact_shelf_2";
     /// [`tag`] → [`rows::TagRow`].
     tags = "tags_2", Tags;
@@ -147,7 +147,7 @@ tables! {
     tags_of = "tags_by_digest_2";
     /// [`item`] of a manifest → [`rows::ManifestRow`].
     manifests = "manifests_2", Manifests;
-    /// [`absent`] → how it is listed (`remote.rs`): manifests that are alive and have no bytes here.
+    /// [`absent`] → its listing row (`remote.rs`): manifests that are alive and have no bytes here.
     absent = "manifests_absent_2";
     /// Digest → the bytes of a manifest, once for all repositories.
     manifest_bytes = "manifest_bytes_1", ManifestBytes;
@@ -157,9 +157,9 @@ tables! {
     pins = "pins_2";
     /// [`pin`] of a manifest by another → nothing: which live manifests of a repository name it.
     parents = "manifest_parents_2";
-    /// The same the other way round: what a live manifest names.
+    /// The reverse index: the children of a live manifest.
     children = "manifest_children_2";
-    /// [`tag`], NUL and digest → nothing: what heads of a tag name that are not live.
+    /// [`tag`], NUL and digest → nothing: the targets of a tag's losing heads.
     losers = "tag_losers_2";
     /// [`tag_of`] of the same → nothing.
     losers_of = "tag_losers_by_digest_2";
@@ -175,7 +175,7 @@ tables! {
     candidates = "candidates_2";
     /// [`position`] → [`crate::meta::Event`].
     outbox = "outbox_2";
-    /// What the records of a project claim about content that is not stored here (`claims.rs`).
+    /// The claims of a project's records on content that is not stored here (`claims.rs`).
     claims = "content_claims_1";
     /// [`item`] of a stored manifest whose layers are elsewhere → the number of its record.
     claimants = "manifest_claimants_1";
@@ -199,11 +199,11 @@ tables! {
 pub(super) const TOTALS: &[u8] = b"totals";
 /// The table of the author.
 pub(super) const AUTHOR: &str = "author_1";
-/// Where the author's hand is.
+/// The key of the author's write position.
 pub(super) const PEN: &[u8] = b"pen";
-/// The last time given out: what of the pen a copy has, too.
+/// The key of the last time issued, the only part of the write position that copies include.
 pub(super) const CLOCK: &[u8] = b"clock";
-/// Who signed the records here, and goes on signing.
+/// The key of the row with the author's public key.
 pub(super) const KEY: &[u8] = b"key";
 /// The setting that holds the format of these tables.
 pub(super) const FORMAT_SETTING: &str = "meta.format";
@@ -211,39 +211,37 @@ pub(super) const FORMAT_SETTING: &str = "meta.format";
 pub(super) const FORMAT: u32 = 8;
 /// The setting that holds the version of the program that opened these tables last.
 pub(super) const PROGRAM_SETTING: &str = "meta.program";
-/// The oldest that is read: what the first released program wrote. It is brought up to date when it is opened
-/// ([`super::upgrade`]).
+/// The oldest readable format, which the first release wrote. It is upgraded on open ([`super::upgrade`]).
 pub(super) const OLDEST_FORMAT: u32 = 7;
 
-/// A project in the keys of rows: given to its scope once, and to no other.
+/// A project's number in row keys. It is assigned to its scope once, and never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ProjectNumber(pub(super) u64);
 
 impl ProjectNumber {
-    /// As it stands in keys.
+    /// Its encoding in keys.
     pub(super) const fn key(self) -> [u8; 8] {
         self.0.to_be_bytes()
     }
 }
 
-/// A repository where its rows stand: under the number of its project, so that a project made later under the same name has
-/// none of them.
+/// A repository qualified by its project's number, so that a later project with the same name shares none of its rows.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct StoredRepository {
     /// The project.
     pub(super) project: ProjectNumber,
-    /// The whole name.
+    /// The full name.
     pub(super) name: RepositoryName,
 }
 
 impl StoredRepository {
-    /// As it stands in keys.
+    /// Its encoding in keys.
     pub(super) fn key(&self) -> Vec<u8> {
         join(&[&self.project.key(), self.name.as_str().as_bytes()])
     }
 }
 
-/// As what a repository holds bytes.
+/// The role in which a repository holds bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A linked blob.
@@ -281,42 +279,42 @@ pub(super) fn join(parts: &[&[u8]]) -> Vec<u8> {
     key
 }
 
-/// A repository under its number, the greatest first.
+/// The key of a repository by id, greatest first.
 pub(super) const fn repository_id(id: u32) -> [u8; 4] {
     (u32::MAX - id).to_be_bytes()
 }
 
-/// The same within its project.
+/// The key of a repository by project and id, greatest first.
 pub(super) fn project_repository(project: ProjectNumber, id: u32) -> Vec<u8> {
     join(&[&project.key(), &repository_id(id)])
 }
 
-/// An artifact on the shelf of its repository: the latest first.
+/// The key of a listed artifact, newest first.
 pub(super) fn shelved(at: &StoredRepository, pushed: Timestamp, id: u32) -> Vec<u8> {
     join(&[&repository(at), &(u64::MAX - pushed.0).to_be_bytes(), &(u32::MAX - id).to_be_bytes()])
 }
 
-/// What all keys of one repository begin with.
+/// The prefix of all keys of one repository.
 pub(super) fn repository(at: &StoredRepository) -> Vec<u8> {
     join(&[&at.project.key(), at.name.as_str().as_bytes(), b"\0"])
 }
 
-/// A tag of a repository.
+/// The key of a tag.
 pub(super) fn tag(at: &StoredRepository, tag: &Tag) -> Vec<u8> {
     join(&[&at.project.key(), at.name.as_str().as_bytes(), b"\0", tag.as_str().as_bytes()])
 }
 
-/// Something with a digest in a repository; also what [`tag_of`] begins with.
+/// The key of a digest in a repository, and the prefix of [`tag_of`].
 pub(super) fn item(at: &StoredRepository, digest: &Digest) -> Vec<u8> {
     join(&[&at.project.key(), at.name.as_str().as_bytes(), b"\0", &digest.to_key()])
 }
 
-/// A manifest that is wanted here. By name, since it is asked for by that.
+/// The key of an absent manifest. It starts with the repository name, which lookups use.
 pub(super) fn absent(at: &StoredRepository, digest: &Digest) -> Vec<u8> {
     join(&[&absent_by_name(&at.name, digest), &at.project.key()])
 }
 
-/// What all such of one name and digest begin with.
+/// The key prefix of absent manifests with one name and digest.
 pub(super) fn absent_by_name(name: &RepositoryName, digest: &Digest) -> Vec<u8> {
     join(&[name.as_str().as_bytes(), b"\0", &digest.to_key()])
 }
@@ -328,57 +326,57 @@ pub(super) fn read_absent(key: &[u8]) -> Option<(StoredRepository, Digest)> {
     Some((StoredRepository { project: read_project(project)?, name: text(&key[..end])?.parse().ok()? }, digest))
 }
 
-/// A tag under the manifest it names.
+/// The key of a tag under its target.
 pub(super) fn tag_of(at: &StoredRepository, digest: &Digest, tag: &Tag) -> Vec<u8> {
     join(&[&item(at, digest), tag.as_str().as_bytes()])
 }
 
-/// A digest that a head of a tag names.
+/// The key of a losing head's target.
 pub(super) fn loser(at: &StoredRepository, tag: &Tag, digest: &Digest) -> Vec<u8> {
     join(&[&losers(at, tag), &digest.to_key()])
 }
 
-/// What all such of a tag begin with.
+/// The key prefix of a tag's losing heads.
 pub(super) fn losers(at: &StoredRepository, tag: &Tag) -> Vec<u8> {
     join(&[&self::tag(at, tag), b"\0"])
 }
 
-/// A scope under the name it is bound to.
+/// The key of a scope under the name it is bound to.
 pub(super) fn named(name: &ProjectName, scope: &ScopeId) -> Vec<u8> {
     join(&[&names(name), &scope.0])
 }
 
-/// Reads the scope at the end of what [`named`] wrote.
+/// Reads the scope at the end of a key written by [`named`].
 pub(super) fn read_named(scope: &[u8], _: &[u8]) -> Result<Option<ScopeId>, String> {
     scope.try_into().map(|scope| Some(ScopeId(scope))).map_err(|_| "the scope can't be read".into())
 }
 
-/// What the scopes of a name begin with.
+/// The key prefix of a name's scopes.
 pub(super) fn names(name: &ProjectName) -> Vec<u8> {
     join(&[name.as_str().as_bytes(), b"\0"])
 }
 
-/// A blob of a repository and a manifest that needs it; begins with the [`item`] of the blob.
+/// The key of a manifest's pin on a blob. It begins with the [`item`] of the blob.
 pub(super) fn pin(at: &StoredRepository, blob: &Digest, by: &Digest) -> Vec<u8> {
     join(&[&item(at, blob), &by.to_key()])
 }
 
-/// All holders of bytes of one kind.
+/// The key prefix of a digest's holders of one kind.
 pub(super) fn holders(digest: &Digest, kind: Kind) -> Vec<u8> {
     join(&[&digest.to_key(), &[kind.key()]])
 }
 
-/// Something that is published in a project.
+/// The key of a digest published in a project.
 pub(super) fn counted(project: ProjectNumber, digest: &Digest) -> Vec<u8> {
     join(&[&project.key(), &digest.to_key()])
 }
 
-/// A holder of bytes, by name.
+/// The key of a digest's holder, by repository name.
 pub(super) fn holder(digest: &Digest, kind: Kind, at: &StoredRepository) -> Vec<u8> {
     join(&[&holders(digest, kind), &by_name(at)])
 }
 
-/// A repository by its name first, for keys that are gone through in the order of names.
+/// Encodes a repository name first, for keys that are scanned in name order.
 fn by_name(at: &StoredRepository) -> Vec<u8> {
     join(&[at.name.as_str().as_bytes(), b"\0", &at.project.key()])
 }
@@ -394,24 +392,24 @@ fn read_project(key: &[u8]) -> Option<ProjectNumber> {
     Some(ProjectNumber(u64::from_be_bytes(key.try_into().ok()?)))
 }
 
-/// What the referrers of a subject begin with.
+/// The key prefix of a subject's referrers.
 pub(super) fn referrers(at: &StoredRepository, subject: &Digest) -> Vec<u8> {
     item(at, subject)
 }
 
-/// A referrer, in text form because pages are asked for by text.
+/// The key of a referrer. The digest is in text form, because page cursors are text.
 pub(super) fn referrer(at: &StoredRepository, subject: &Digest, by: &Digest) -> Vec<u8> {
     join(&[&item(at, subject), by.to_string().as_bytes()])
 }
 
-/// Something that may be garbage: bytes, or a link of a repository to them.
+/// A GC candidate: bytes, or a repository's link to them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct StoredCandidate {
-    /// Not before.
+    /// The earliest time of collection.
     pub(super) due: Timestamp,
-    /// What.
+    /// The digest of the bytes.
     pub(super) digest: Digest,
-    /// The repository whose link is meant; `None`: the bytes.
+    /// The repository of the link. `None` means the bytes themselves.
     pub(super) link: Option<StoredRepository>,
 }
 
@@ -452,7 +450,7 @@ pub(super) fn text(part: &[u8]) -> Option<&str> {
     std::str::from_utf8(part).ok()
 }
 
-/// A table that knows its name, for the error that has to tell it.
+/// A table with its name, for error messages.
 #[derive(Debug)]
 pub(super) struct Rows<T> {
     table: T,
@@ -474,7 +472,7 @@ impl<T> Rows<T> {
 }
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
-    /// A row.
+    /// Reads a row.
     pub(super) fn get<V: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<V>, Failure> {
         match self.table.get(key)? {
             Some(value) => rows::decode(value.value()).map(Some).map_err(|why| self.damaged(key, &why)),
@@ -482,12 +480,12 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
         }
     }
 
-    /// A row that another row promises.
+    /// Reads a row that must exist, because another row references it.
     pub(super) fn promised<V: DeserializeOwned>(&self, key: &[u8]) -> Result<V, Failure> {
         self.get(key)?.ok_or_else(|| self.damaged(key, "the row is gone"))
     }
 
-    /// A value that is no row: bytes as they were given.
+    /// Reads a value as raw bytes.
     pub(super) fn raw(&self, key: &[u8]) -> Result<Option<Bytes>, Failure> {
         Ok(self.table.get(key)?.map(|value| Bytes::copy_from_slice(value.value())))
     }
@@ -497,13 +495,13 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
         Ok(self.table.get(key)?.is_some())
     }
 
-    /// How many rows there are. Costs no scan.
+    /// Returns the number of rows, without a scan.
     pub(super) fn count(&self) -> Result<u64, Failure> {
         Ok(ReadableTableMetadata::len(&self.table)?)
     }
 
-    /// Goes through rows whose key begins with `prefix`, from `after` (exclusive, without the prefix) on, until `visit`
-    /// answers `false`. `visit` gets the key without the prefix, and the value.
+    /// Scans the rows whose key begins with `prefix`, starting after `after` (given without the prefix), until `visit`
+    /// returns `false`. `visit` gets the key without the prefix, and the value.
     pub(super) fn scan(
         &self,
         prefix: &[u8],
@@ -552,7 +550,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
         Ok(any)
     }
 
-    /// The digests behind a prefix, at the end of the keys.
+    /// Returns the digests at the end of the keys with this prefix.
     pub(super) fn digests(&self, prefix: &[u8]) -> Result<BTreeSet<Digest>, Failure> {
         let page = self.page(prefix, None, usize::MAX, |rest, _| {
             Digest::from_key(rest).map(Some).ok_or_else(|| "the digest can't be read".into())
@@ -570,7 +568,8 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
         Ok(any)
     }
 
-    /// What comes at these places behind a prefix: key (without prefix) and value.
+    /// Returns the items in a range of the rows with this prefix. `item` gets the key without the prefix, and the
+    /// value.
     pub(super) fn slice<I>(
         &self,
         prefix: &[u8],
@@ -592,7 +591,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
         Ok(items)
     }
 
-    /// A page of items; `item` makes one of key (without prefix) and value, or `None` of what shall not be listed.
+    /// Returns a page of items. `item` maps a key (without prefix) and value to an item, or to `None` to skip the row.
     pub(super) fn page<I>(
         &self,
         prefix: &[u8],
@@ -642,7 +641,7 @@ impl Rows<Writable<'_>> {
         self.put_raw(key, &value)
     }
 
-    /// Writes a row of which only the time of the last pull has changed. Pulls don't read that, so they keep their copy.
+    /// Writes a row in which only the last pull time changed. Pulls don't read that field, so the cached row stays.
     pub(super) fn put_pull_time<V: Serialize>(&mut self, key: &[u8], row: &V) -> Result<(), Failure> {
         let changed_keys = self.changed_keys.take();
         let written = self.put(key, row);
@@ -657,12 +656,12 @@ impl Rows<Writable<'_>> {
         Ok(())
     }
 
-    /// Writes a key that stands for itself.
+    /// Writes a key with an empty value.
     pub(super) fn mark(&mut self, key: &[u8]) -> Result<(), Failure> {
         self.put_raw(key, &[])
     }
 
-    /// Removes a row; whether there was one.
+    /// Removes a row. Returns whether it existed.
     pub(super) fn remove(&mut self, key: &[u8]) -> Result<bool, Failure> {
         let there = self.table.remove(key)?.is_some();
         if there {
@@ -680,7 +679,7 @@ impl Rows<Writable<'_>> {
         Ok(())
     }
 
-    /// Takes out the rows from a key on, and writes them again in order.
+    /// Removes the rows from `first` on, and rewrites them in order.
     pub(super) fn rewrite_from(&mut self, first: &[u8]) -> Result<(), Failure> {
         let mut rows = Vec::new();
         self.table.retain_in::<&[u8], _>((Bound::Included(first), Bound::Unbounded), |key, value| {

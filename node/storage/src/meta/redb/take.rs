@@ -1,7 +1,7 @@
-//! Records come in: what this node says, and what it hears. Owns no state.
+//! Ingests records, both written by this node and received from peers.
 //!
-//! Both take the same way: the record's rows, the view of its topic, then the rows that follow from the view
-//! ([`super::follow`]), all in the transaction that makes the record durable.
+//! Both take the same path: the record's rows, the view of its topic, then the derived rows ([`super::follow`]), all in
+//! the transaction that makes the record durable.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::writing::Writing;
 use crate::meta::{Act, Taken};
 
 impl Writing<'_> {
-    /// Asks the view, or changes it.
+    /// Reads or changes the view.
     pub(super) fn view<V>(
         &mut self,
         work: impl FnOnce(&mut View<&Set<'_, '_>>, &Set<'_, '_>, &MeshTrust) -> V,
@@ -47,7 +47,8 @@ impl Writing<'_> {
         Ok(prepared.value)
     }
 
-    /// Writes a version of a topic that follows all its heads. What is not needed any more by it stays until `due`.
+    /// Writes a version of a topic that follows all its heads. Content that it leaves unreferenced is retained until
+    /// `due`.
     pub(super) fn say(
         &mut self,
         topic: Topic,
@@ -59,7 +60,7 @@ impl Writing<'_> {
         self.say_decided(topic, value, due, act)
     }
 
-    /// As [`Writing::say`], also of an immutable tag: a person chooses among the versions that it has.
+    /// Like [`Writing::say`], but also for an immutable tag, when a user chooses among its versions.
     pub(super) fn say_decided(
         &mut self,
         topic: Topic,
@@ -102,12 +103,12 @@ impl Writing<'_> {
             .write(&mut self.pen, topic, value.as_deref(), &prev, act)
             .map_err(|error| Failure::Damaged(format!("a record can't be written: {error}")))?;
         let id = record.id();
-        // It bears on trust as another's would.
+        // It affects trust just as a received record would.
         self.take_in(&[StoredRecord { record, value: value.map(Arc::from) }], due)?;
         Ok(id)
     }
 
-    /// Whether nobody has followed a record up.
+    /// Whether a record has no successor.
     pub(super) fn is_head(&mut self, topic: &Topic, record: Option<&RecordId>) -> Result<bool, Failure> {
         let heads = self.view(|view, _, _| view.resolve(topic))?;
         Ok(record.is_some_and(|record| heads.contains(record)))
@@ -125,17 +126,17 @@ impl Writing<'_> {
                 taken.strangers = strangers.iter().map(|held| held.record.id()).collect();
                 return Ok(taken);
             }
-            // A grant among them may have let others in.
+            // A grant among them may have admitted more authors.
             rest = strangers;
         }
     }
 
-    /// Takes in records of authors that ever had a grant; whether any bears on trust.
+    /// Ingests records of authors that ever had a grant. Returns whether any affects trust.
     fn take_known(&mut self, heard: &[&StoredRecord], due: Timestamp, taken: &mut Taken) -> Result<bool, Failure> {
         let (mut fresh, mut bears_on_trust) = (Vec::new(), false);
         for held in heard {
             let id = held.record.id();
-            // A value that is not the record's own is no value; another peer may have it.
+            // Drop a value that does not match its record. Another peer may have the right one.
             let value = held.value.as_deref().filter(|value| held.record.check_value(Some(value)).is_ok());
             match self.tables.library().get(&id)? {
                 Some(known) if known.value.is_some() || value.is_none() => continue,
@@ -150,7 +151,7 @@ impl Writing<'_> {
         Ok(bears_on_trust)
     }
 
-    /// Notes a record that bears on trust; whether it does so now.
+    /// Indexes a record that affects trust. Returns whether it does so now.
     fn weigh(&mut self, record: &Record, value: Option<&[u8]>) -> Result<bool, Failure> {
         let bearing = self.trust.bearing(record, value);
         if bearing != TrustImpact::None {
@@ -159,11 +160,11 @@ impl Writing<'_> {
         Ok(bearing == TrustImpact::Now)
     }
 
-    /// Brings trust, the view and the rows in line with records that are kept now.
+    /// Updates trust, the view and the rows for newly stored records.
     fn see(&mut self, fresh: &[RecordId], bears_on_trust: bool, due: Timestamp) -> Result<(), Failure> {
         let authors = if bears_on_trust { self.trust_after(fresh)? } else { BTreeSet::new() };
         let mut changed = self.view(|view, set, trust| {
-            // What is new first: judging anew would take it in without a look at what follows it.
+            // Insert the new records first: a re-evaluation would add them without checking their successors.
             let mut changed = view.insert_all(set, trust, fresh);
             if !authors.is_empty() {
                 let again = view.rejudge(set, trust, &StaleJudgements { authors, ..StaleJudgements::default() });
@@ -176,7 +177,8 @@ impl Writing<'_> {
         self.follow(&changed, due)
     }
 
-    /// Uncovers what this node's own later places hide, before any row follows from that. See [`View::restate_hidden`].
+    /// Restores records hidden by this node's own later sequence numbers, before any row is derived. See
+    /// [`View::restate_hidden`].
     fn restate_hidden(&mut self, fresh: &[RecordId], changed: &mut ViewChanges) -> Result<(), Failure> {
         let author = self.author;
         for copy in self.view(|view, set, _| view.restate_hidden(set, author.secret(), fresh))? {
@@ -188,13 +190,13 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// Looks once more at what counts for nothing here. The version of the program that took it in may have carried it
-    /// unread, or taken it for no value of its kind, and this one knows better.
+    /// Re-evaluates records without effect. The program version that ingested them may have stored them unread, or
+    /// found their value invalid, and this version may understand them.
     pub(super) fn read_again(&mut self) -> Result<(), Failure> {
         let (mut idle, mut bears_on_trust) = (Vec::new(), false);
         for number in self.tables.idle()? {
             let StoredRecord { record, value } = self.tables.library().promised(number)?;
-            // One of a format that was not known gets its place among the versions of its topic.
+            // A record in a previously unknown format gets its position among its topic's versions.
             self.keep(&record, value.as_deref())?;
             bears_on_trust |= self.weigh(&record, value.as_deref())?;
             idle.push(record.id());
@@ -203,7 +205,8 @@ impl Writing<'_> {
         self.read_fields_again()
     }
 
-    /// Rebuilds what follows from records above the first level: another version may have known other fields of them.
+    /// Rebuilds the state derived from records above the first level, since another version may have known other
+    /// fields.
     fn read_fields_again(&mut self) -> Result<(), Failure> {
         let grown = self.tables.above_first_level()?;
         let ids: Vec<RecordId> = grown.iter().map(|(id, _)| *id).collect();
@@ -218,8 +221,8 @@ impl Writing<'_> {
         self.follow(&changed, Timestamp(0))
     }
 
-    /// Times go on after every record that is here. One of this node's own, of this life, that it did not write means that
-    /// it lost sight of what it wrote, or that another machine writes under its key: a new life begins.
+    /// Advances the clock past a stored record. A record from this node's current incarnation that it did not write
+    /// means that it lost state, or that another machine uses its key, so a new incarnation begins.
     fn learn(&mut self, record: &Record) -> Result<(), Failure> {
         self.pen.last = self.pen.last.max(record.time());
         let Some(Position { incarnation, seq }) = record.body().map(|body| body.position) else { return Ok(()) };
@@ -248,7 +251,7 @@ impl Writing<'_> {
         Ok(changed)
     }
 
-    /// Evaluates trust anew; gives back whose records may be worth something else now.
+    /// Re-evaluates trust. Returns the authors whose records may have changed in validity.
     pub(super) fn trust_again(&mut self) -> Result<BTreeSet<NodeKey>, Failure> {
         let acts = self.tables.acts.page(&[], None, usize::MAX, |id, _| {
             let id = id.try_into().map_err(|_| "the record's name can't be read")?;
@@ -262,7 +265,7 @@ impl Writing<'_> {
         Ok(changed)
     }
 
-    /// Writes the rows of a record; those that are there when only its value is new.
+    /// Writes the rows of a record, or rewrites the existing ones if only its value is new.
     pub(super) fn keep(&mut self, record: &Record, value: Option<&[u8]>) -> Result<(), Failure> {
         let (id, numbers) = (record.id(), &mut self.totals.numbers);
         let known: Option<NumberRow> = self.tables.numbers.get(&id.0)?;

@@ -1,4 +1,4 @@
-//! What only the embedded engine promises: durability, group commit, and what it does when the disk fails.
+//! Guarantees specific to the embedded engine: durability, group commit, and behaviour on disk failures.
 
 mod levels;
 mod size;
@@ -25,7 +25,7 @@ use ground::workers::TaskScope;
 const PATH: &str = "/data/meta.redb";
 const SNAPSHOTS: &str = "/data/snapshots";
 
-/// The author of the tests, whose random numbers are others with each start.
+/// Returns the test author, with fresh randomness at each start.
 fn author() -> Author {
     Author::root(NodeSecret::from_seed([7; 32]), Arc::new(ground::world::RealEntropy))
 }
@@ -55,7 +55,7 @@ impl Node {
         Ok(Self { meta: RedbMeta::open(options)?, health, scope })
     }
 
-    /// Opened, with the project in which [`link`] links.
+    /// Opens a node and creates the project that [`link`] uses.
     async fn with_project(disk: &MemoryDisk) -> Self {
         let node = Self::open(disk);
         let name = ProjectName::library();
@@ -74,7 +74,7 @@ impl Node {
         self.meta.blob(&repository(), &blob(n)).await.unwrap().is_some()
     }
 
-    /// Many links at once, each in a task of its own; the answers in their order.
+    /// Links many blobs concurrently, each in its own task, and returns the results in order.
     async fn link_many(&self, numbers: std::ops::Range<usize>) -> Vec<Result<bool, MetaError>> {
         let tasks: Vec<_> = numbers
             .map(|n| {
@@ -129,7 +129,7 @@ async fn what_was_answered_survives_a_reopen() {
     let node = Node::with_project(&disk).await;
     assert!(node.meta.link_blob(link(1)).await.unwrap());
     let counts = node.meta.counts().await.unwrap();
-    // As a crash leaves it: nothing closed.
+    // Copy the file as a crash leaves it, without closing.
     let crashed = disk.bytes(Path::new(PATH));
     node.close().await;
     for bytes in [disk.bytes(Path::new(PATH)), crashed] {
@@ -312,7 +312,7 @@ async fn a_write_without_room_fails_its_group_and_nothing_after_it() {
 async fn a_group_without_room_goes_in_smaller_ones() {
     let disk = MemoryDisk::default();
     let node = Node::with_project(&disk).await;
-    // The first is committed alone, for as long as a sync takes; the others wait and are a group.
+    // The first write commits alone. The others queue during its sync and form a group.
     disk.dials.sync_takes.store(20, Ordering::SeqCst);
     disk.dials.used.store((1 << 40) - super::writer::room_for(3, 0), Ordering::SeqCst);
     for (n, answer) in node.link_many(0..40).await.into_iter().enumerate() {
@@ -338,8 +338,8 @@ async fn a_newer_format_is_refused() {
     }
 }
 
-/// What another site says in a way that came with a newer version: this one keeps it, and hands it on, unread. After
-/// the upgrade it counts, though nobody says it again.
+/// An older version stores and forwards, unread, a record in a newer format. After the upgrade the record takes effect
+/// without being sent again.
 #[tokio::test]
 async fn what_an_older_version_carried_unread_counts_after_the_upgrade() {
     for has_place in [true, false] {
@@ -355,7 +355,7 @@ async fn what_an_older_version_carried_unread_counts_after_the_upgrade() {
             let record = record.unwrap();
             writing.keep(&record, Some(&value))?;
             if !has_place {
-                // Of a format it can't read it does not even know what it is about.
+                // With an unknown format, even the topic is unknown.
                 let row: NumberRow = writing.tables.numbers.promised(&record.id().0)?;
                 writing.tables.kept.remove(&records::version(&row.place.unwrap(), row.number))?;
                 writing.tables.numbers.put(&record.id().0, &NumberRow { place: None, ..row })?;
@@ -407,7 +407,7 @@ async fn after_stop_the_queue_is_emptied_and_closed() {
     assert!(node.has(1).await);
 }
 
-/// Where the records stand among those of their author, and their times, oldest first.
+/// Returns the positions and times of the records, oldest first.
 async fn positions(node: &Node) -> Vec<(Incarnation, u64, HybridTime)> {
     let all = node.meta.records(None, 1000).await.unwrap().items;
     let place = |held: &StoredRecord| held.record.body().unwrap().position;
@@ -439,7 +439,7 @@ async fn places_and_times_go_on_over_a_restart_and_anew_from_a_copy() {
     assert_eq!(told.iter().map(|(_, seq, _)| *seq).collect::<Vec<_>>(), [1, 2, 3]);
     assert!(told.windows(2).all(|pair| pair[0].0 == pair[1].0 && pair[0].2 < pair[1].2), "{told:?}");
     node.close().await;
-    // The copy does not know of b. Whatever it gives out now must not be taken for it.
+    // The copy does not know of b, and must not reuse its position.
     let node = Node::try_open(&disk, "/data/copy").unwrap();
     make(&node, "c").await;
     let after = positions(&node).await;
@@ -469,7 +469,7 @@ async fn a_file_put_back_from_before_the_audit_log_begins_a_new_incarnation() {
         let told = positions(&node).await;
         let [.., before, last] = &told[..] else { panic!("{told:?}") };
         assert_eq!(before.0 == last.0, same, "{last_event}: {told:?}");
-        // As if its events had been told.
+        // As if its events had been delivered.
         node.meta.acknowledge(99).await.unwrap();
         node.close().await;
     }
@@ -528,7 +528,7 @@ async fn as_many_publications_at_once_succeed_as_the_quota_has_room_for() {
     let node = Node::with_project(&disk).await;
     let blobs = Arc::new(crate::blobs::memory::MemoryBlobs::new(Arc::new(yard.clock.clone())));
     let store = yard.store(Arc::new(node.meta.clone()), blobs);
-    // Each brings ten bytes of its own, and all share one blob of as many.
+    // Each manifest adds ten bytes, and all share one ten-byte blob.
     let shared = LinkBlob { size: 10, ..link(0) };
     assert!(node.meta.link_blob(shared.clone()).await.unwrap());
     let publish = |n: usize| {

@@ -1,4 +1,4 @@
-//! Manifests that nobody would miss: how they are found, and deleted if they still are when it is done. Owns no state.
+//! Finds unreferenced manifests, and deletes those that are still unreferenced at that time.
 
 use protocol::record::RecordKind;
 use protocol::view::Topic;
@@ -13,7 +13,7 @@ use crate::meta::rows::ManifestRow;
 use crate::meta::{Act, Listing, ManifestLocation, Page};
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
-    /// Whether nothing names a manifest, and it speaks about nothing that is alive.
+    /// Whether a manifest is unreferenced and has no live subject.
     fn is_missed_by_nobody(&self, at: &StoredRepository, digest: &Digest, row: &ManifestRow) -> Result<bool, Failure> {
         let key = tables::item(at, digest);
         if self.tags_of.any(&key)? || self.losers_of.any(&key)? || self.parents.any(&key)? {

@@ -1,9 +1,8 @@
-//! Brings the tables that the first released program wrote up to date. Owns no state.
+//! Upgrades the tables of the first release (format 7).
 //!
-//! There the rows of repositories stood under the name of their project (format 7). A name may have been given to several
-//! projects since, one of them deleted, contested or void: then the records say which manifest belongs to which of them, and
-//! what no record keeps is let go of. All of it happens in the transaction that opens the store: a crash, or a disk without
-//! room, leaves the old tables whole.
+//! That format keyed repository rows by project name. A name may have belonged to several projects, some deleted,
+//! contested or void. The records then decide which manifest belongs to which project, and the rest is released. The
+//! upgrade runs in the transaction that opens the store, so a crash or a full disk leaves the old tables intact.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,18 +18,20 @@ use super::writing::Writing;
 use crate::meta::Act;
 use crate::meta::rows::{LinkRow, ProjectRow, RepositoryRow};
 
-/// How long what no record keeps stays after the upgrade, in milliseconds: as long as a push was promised.
+/// The time in milliseconds for which unreferenced content is retained after the upgrade: as long as a push was
+/// promised.
 const KEPT: u64 = 24 * 60 * 60 * 1000;
 
-/// Rows between two lines of the log.
+/// Rows between two progress lines in the log.
 const TOLD: u64 = 1_000_000;
 
-/// Under which number the rows of each project name go.
+/// The project number for the rows of each project name.
 #[derive(Debug, Default)]
 struct Numbers {
-    /// Names that meant one project, ever.
+    /// Names that only ever belonged to one project.
     alone: BTreeMap<Vec<u8>, ProjectNumber>,
-    /// Names of several: a number of no project, from where each takes what its records keep.
+    /// Names of several projects. Each gets a temporary number, from which each project takes what its records keep
+    /// alive.
     shared: BTreeMap<Vec<u8>, ProjectNumber>,
 }
 
@@ -45,7 +46,7 @@ impl Numbers {
     }
 }
 
-/// How the keys of a table that the first released program wrote were made.
+/// The layout of a format 7 key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OldKey {
     /// The name of a repository, and more.
@@ -61,7 +62,8 @@ enum OldKey {
 }
 
 impl OldKey {
-    /// The key of now; `None`: the row is of no project, or of several whose shares are judged anew, and is left out.
+    /// Converts a key to the current format. Returns `None` to drop a row that belongs to no project, or to several
+    /// whose shares are recomputed.
     fn renewed(self, numbers: &Numbers, key: &[u8]) -> Option<Vec<u8>> {
         Some(match self {
             Self::Repository => tables::join(&[&numbers.of_repository(key)?.key(), key]),
@@ -87,10 +89,10 @@ impl OldKey {
     }
 }
 
-/// A table of now.
+/// A selector for a current table.
 type Into = for<'a, 't> fn(&'a mut Tables<Writable<'t>>) -> &'a mut Rows<Writable<'t>>;
 
-/// The tables of then, where their rows are now, and how their keys were made.
+/// The old tables, each with its current table and its key layout.
 const MOVES: [(&str, Into, OldKey); 19] = [
     ("project_usage_1", |tables| &mut tables.usage, OldKey::Project),
     ("project_counted_1", |tables| &mut tables.counted, OldKey::Project),
@@ -144,7 +146,7 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// Gives each project its number, and each name that several had one for what they share.
+    /// Assigns a number to each project, and a temporary one to each shared name.
     fn number_projects(&mut self) -> Result<(Numbers, BTreeMap<ProjectName, Vec<ScopeId>>), Failure> {
         let all = self.tables.names.page(&[], None, usize::MAX, |key, _| {
             let (name, scope) = key.split_last_chunk::<32>().ok_or("the scope can't be read")?;
@@ -166,7 +168,7 @@ impl Writing<'_> {
         Ok((numbers, scopes))
     }
 
-    /// Lets what is in the projects that have their names be found by name.
+    /// Indexes by name the repositories of the projects that have their names.
     fn name_all(&mut self) -> Result<(), Failure> {
         let ids = self.tables.repository_ids.page(&[], None, usize::MAX, |id, _| Ok(Some(id.to_vec())))?;
         for id in ids.items {
@@ -183,7 +185,7 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// Gives each project of a name what its records keep, and lets go of the rest.
+    /// Gives each project of a shared name the content that its records keep alive, and releases the rest.
     fn divide(&mut self, name: &ProjectName, scopes: &[ScopeId], numbers: &Numbers) -> Result<(), Failure> {
         let Some(shared) = numbers.of(name.as_str().as_bytes()) else { return Ok(()) };
         let now = self.pen.last.moment();
@@ -205,7 +207,7 @@ impl Writing<'_> {
         self.empty(shared, due)
     }
 
-    /// The manifests that are wanted in a project, images before the indexes that name them.
+    /// Lists a project's absent manifests, images before the indexes that reference them.
     fn absent_of(&self, name: &ProjectName, scope: &ScopeId) -> Result<Vec<(StoredRepository, Digest)>, Failure> {
         let number = self.tables.project_number(scope)?;
         let below = tables::join(&[name.as_str().as_bytes(), b"/"]);
@@ -224,8 +226,8 @@ impl Writing<'_> {
         Ok(ordered.into_iter().map(|(_, at, digest)| (at, digest)).collect())
     }
 
-    /// Gives the project that has the name what people said of its repositories and what is being pushed to it: all that is
-    /// younger than the project.
+    /// Gives the project that has the name the repository descriptions and pending pushes that are newer than the
+    /// project.
     fn take_what_came_since(
         &mut self,
         shared: ProjectNumber,
@@ -272,7 +274,7 @@ impl Writing<'_> {
         Ok(page.items)
     }
 
-    /// Removes all rows under a number that is no project's; bytes that nobody holds then stay until `due`.
+    /// Removes all rows under a temporary number. Bytes that are then unreferenced stay until `due`.
     fn empty(&mut self, shared: ProjectNumber, due: Timestamp) -> Result<(), Failure> {
         for (name, _) in self.repositories_of(shared)? {
             let at = StoredRepository { project: shared, name };

@@ -1,4 +1,4 @@
-//! A store as the first released program wrote it, made by turning the upgrade round, is opened again.
+//! Opens a store in the first release's format, produced by reversing the upgrade.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ fn open(disk: &MemoryDisk) -> (Site, RedbMeta, TaskScope) {
 }
 
 impl OldKey {
-    /// The key of then.
+    /// Converts a key to the old format.
     fn aged(self, name: impl Fn(&[u8]) -> Vec<u8>, key: &[u8]) -> Vec<u8> {
         match self {
             Self::Repository => key[8..].to_vec(),
@@ -119,7 +119,7 @@ async fn what_the_first_released_program_wrote_opens_whole() {
     drop((site, meta));
     assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
     let old = disk.bytes(Path::new(PATH));
-    // Whatever is cut off is done again.
+    // An interrupted upgrade is repeated.
     for _ in 0..2 {
         disk.put(Path::new(PATH), old.clone());
         let (site, meta, scope) = open(&disk);
@@ -191,7 +191,7 @@ async fn projects_that_shared_their_rows_get_what_their_records_keep() {
         assert!(meta.blob(&web, &blob(part)).await.unwrap().is_some(), "{part}");
     }
     assert_eq!(check::rows_follow_records(&meta).await.unwrap().differences, [""; 0]);
-    // What nobody keeps can be collected, and nothing waits for ever.
+    // Unreferenced content can be collected, and nothing waits forever.
     for candidate in meta.candidates(at(u64::MAX), None, 99).await.unwrap() {
         meta.collect(&candidate, at(u64::MAX)).await.unwrap();
     }

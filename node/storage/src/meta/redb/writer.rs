@@ -1,7 +1,7 @@
-//! The one thread that writes: it takes waiting intents off a bounded queue and commits many in one transaction.
+//! The writer thread, which takes intents from a bounded queue and commits many per transaction.
 //!
-//! Owns the queue and every write transaction. An intent is applied whole or not at all; its caller hears of it only
-//! after the transaction is durable. A crash loses the intents that were not answered.
+//! Owns the queue and every write transaction. An intent is atomic, and its caller gets the result only after the
+//! transaction is durable. A crash loses only unacknowledged intents.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,38 +15,38 @@ use super::writing::Writing;
 use crate::meta::MetaError;
 use ground::workers::TaskScope;
 
-/// Most intents in one transaction: the measured rate no longer grows beyond (a sync is shared well before that), and
-/// the first of a group waits for the last.
+/// Maximum intents per transaction. Measured throughput does not grow beyond this, and the first of a group waits for
+/// the last.
 const GROUP: usize = 512;
 
 /// Most bytes of rows in one transaction, so that a burst of large manifests does not pile up dirty pages.
 const GROUP_BYTES: usize = 16 * 1024 * 1024;
 
-/// Intents that may wait: one group being committed and one more. Whoever comes after that would wait for longer than
-/// two syncs and is better told to come again.
+/// The queue's capacity: one group being committed and one more. A later caller would wait for more than two syncs and
+/// should retry instead.
 const QUEUE: usize = 2 * GROUP;
 
-/// Room a transaction needs for the pages it copies: the tables' inner pages once, and some for each intent.
+/// The disk space a transaction needs for copied pages: the tables' inner pages once, and some for each intent.
 const ROOM: u64 = 4 * 1024 * 1024;
 /// See [`ROOM`].
 const ROOM_EACH: u64 = 64 * 1024;
 
-/// Room a whole group needs. With less on the disk it is time to give something up: below this a group is cut into
-/// smaller ones, and only what still has no room is refused.
+/// The disk space a full group needs. With less, space should be freed: groups are split, and only intents that still
+/// don't fit are refused.
 pub const COMMIT_ROOM: u64 = room_for(GROUP, GROUP_BYTES);
 
-/// Room that this many intents with this many bytes of rows need.
+/// Returns the disk space needed by this many intents with this many bytes of rows.
 pub(super) const fn room_for(intents: usize, bytes: usize) -> u64 {
     ROOM + ROOM_EACH * intents as u64 + 2 * bytes as u64
 }
 
-/// An intent on its way through the queue.
+/// A queued intent.
 trait Job: Send {
-    /// Bytes of rows it brings.
+    /// The bytes of rows that it writes.
     fn weight(&self) -> usize;
-    /// Does it within a transaction, which may not be committed; then it is done again in another.
+    /// Applies the intent in a transaction. If that is not committed, it is applied again in another.
     fn apply(&mut self, tables: &mut Writing<'_>) -> Result<(), Failure>;
-    /// Tells the caller what came of it.
+    /// Sends the outcome to the caller.
     fn settle(self: Box<Self>, outcome: Result<(), MetaError>);
 }
 
@@ -69,7 +69,7 @@ impl<T: Send, W: Fn(&mut Writing<'_>) -> Result<T, Failure> + Send> Job for Wait
 
     fn settle(self: Box<Self>, outcome: Result<(), MetaError>) {
         let Self { answer, reply, .. } = *self;
-        // The caller may have gone away; what it asked for is done all the same.
+        // The caller may be gone. The intent is applied regardless.
         let _ = reply.send(outcome.and_then(|()| answer.ok_or_else(ended)));
     }
 }
@@ -78,12 +78,12 @@ fn ended() -> MetaError {
     MetaError::Engine("the metadata writer has ended".into())
 }
 
-/// The way to the writer. Cheap to clone.
+/// A handle to the writer's queue. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Queue(mpsc::Sender<Box<dyn Job>>);
 
 impl Queue {
-    /// Has an intent done, and waits until it is durable. `work` may run more than once, only the last run counts.
+    /// Submits an intent and waits until it is durable. `work` may run more than once; only the last run counts.
     pub(super) async fn write<T: Send + 'static>(
         &self,
         weight: usize,
@@ -99,7 +99,7 @@ impl Queue {
     }
 }
 
-/// The writer's own side.
+/// The state of the writer thread.
 pub(super) struct Writer {
     shared: Arc<Shared>,
     fs: Arc<dyn FileSystem>,
@@ -108,7 +108,7 @@ pub(super) struct Writer {
     scope: TaskScope,
 }
 
-/// Starts the writer. It ends when every [`Queue`] is gone, or when the scope stops, after what is queued by then.
+/// Starts the writer. It ends when every [`Queue`] is dropped, or when the scope stops and the queue is drained.
 pub(super) fn start(
     shared: Arc<Shared>,
     fs: Arc<dyn FileSystem>,
@@ -144,7 +144,7 @@ impl Writer {
         }
     }
 
-    /// Everything that waits at the moment, up to the limits of a group.
+    /// Collects the queued intents, up to the limits of a group.
     fn group(&mut self, first: Box<dyn Job>) -> Vec<Box<dyn Job>> {
         let mut bytes = first.weight();
         let mut group = vec![first];
@@ -156,8 +156,8 @@ impl Writer {
         group
     }
 
-    /// Carries a group out, in halves when the disk has no room for it as one: on a full disk deletes still get
-    /// through one by one.
+    /// Applies a group, splitting it in halves if the disk lacks space for all of it. On a full disk, deletes thus
+    /// still succeed one by one.
     fn carry_out(&self, mut group: Vec<Box<dyn Job>>) {
         if group.len() > 1 && !self.has_room(&group) {
             let rest = group.split_off(group.len() / 2);
@@ -186,15 +186,15 @@ impl Writer {
         })
     }
 
-    /// Whether the disk has room for a group, before the engine meets the error: then it has to be opened again. When
-    /// the disk does not say how much room there is, the group is tried.
+    /// Whether the disk has space for a group. Checked up front, because the engine must be reopened after it hits a
+    /// full disk. Returns `true` if the free space is unknown.
     fn has_room(&self, group: &[Box<dyn Job>]) -> bool {
         let needed = room_for(group.len(), group.iter().map(|job| job.weight()).sum());
         self.fs.space(super::backend::parent(&self.path)).map_or(true, |space| space.available >= needed)
     }
 
-    /// Applies the group in one transaction and commits it. An intent that is refused or meets a damaged row is taken out, told so,
-    /// and the others are applied afresh: what it wrote before goes with the transaction.
+    /// Applies the group in one transaction and commits it. An intent that is refused or hits a damaged row fails
+    /// alone: the transaction is aborted, with that intent's writes, and the others are applied again.
     fn commit(&self, group: &mut Vec<Box<dyn Job>>) -> Result<(), Failure> {
         while !group.is_empty() {
             let transaction = self.shared.begin_write()?;

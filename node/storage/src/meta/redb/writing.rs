@@ -1,7 +1,7 @@
-//! One write transaction, as the intents see it: what several of them do alike.
+//! A write transaction, with the operations that several intents share.
 //!
-//! Owns the figures kept up in [`Totals`], the author's pen and what is trusted, while the transaction runs; nothing of
-//! them survives when that is not committed.
+//! Holds the [`Totals`], the author's write position and the trust state while the transaction runs. Changes to them
+//! are lost unless it commits.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,16 +24,16 @@ use crate::meta::{
     Act, BlobRow, Candidate, Event, EventDetail, LinkOf, Verdict, Waiting, count_waiting, is_cache_lease,
 };
 
-/// All tables, open for writing, the totals, and who writes.
+/// All tables, open for writing, with the totals and the author.
 #[derive(Debug)]
 pub(super) struct Writing<'t> {
     pub(super) tables: Tables<Writable<'t>>,
     pub(super) totals: Totals,
     pub(super) author: &'t Author,
     pub(super) pen: Pen,
-    /// Who may write what, by the acts of trust in this transaction.
+    /// The trust state as of this transaction.
     pub(super) trust: Arc<MeshTrust>,
-    /// Whether the record being followed was asked for at this site, and not through another one.
+    /// Whether the record being applied was requested directly at this site, and not through another one.
     pub(super) is_local_act: bool,
     /// The manifest whose record a push is writing. Its rows follow, so it is not listed as remote.
     pub(super) pushing: Option<Digest>,
@@ -41,19 +41,19 @@ pub(super) struct Writing<'t> {
     before: (Totals, Option<Pen>),
 }
 
-/// What a transaction leaves behind when it is committed.
+/// The results of a transaction, which apply once it commits.
 #[derive(Debug)]
 pub(super) struct Ended {
     /// Whether there is anything to commit.
     pub(super) changed: bool,
     pub(super) changed_keys: Vec<(PullTable, ChangedKeys)>,
     pub(super) images: crate::meta::ImageChanges,
-    /// What is trusted from then on.
+    /// The new trust state.
     pub(super) trust: Arc<MeshTrust>,
 }
 
 impl<'t> Writing<'t> {
-    /// Opens what a transaction works on.
+    /// Opens the tables and loads the state for a transaction.
     pub(super) fn begin(
         transaction: &'t WriteTransaction,
         author: &'t Author,
@@ -64,7 +64,7 @@ impl<'t> Writing<'t> {
         let before: Option<Pen> = tables.author.get(PEN)?;
         let pen = match before {
             Some(pen) => pen,
-            // A new store, or one that lost sight of what it wrote: a new life begins.
+            // The store is new or has lost its write position, so start a new incarnation.
             None => author.take_up(tables.author.get(CLOCK)?.unwrap_or_default()),
         };
         Ok(Self {
@@ -80,7 +80,7 @@ impl<'t> Writing<'t> {
         })
     }
 
-    /// Closes it.
+    /// Writes back the changed state and closes the tables.
     pub(super) fn end(mut self) -> Result<Ended, Failure> {
         if self.totals != self.before.0 {
             self.tables.pack_new_topics(self.before.0.numbers, self.totals.numbers)?;
@@ -94,12 +94,12 @@ impl<'t> Writing<'t> {
         Ok(Ended { changed: self.tables.changed(), changed_keys, images: self.images, trust: self.trust })
     }
 
-    /// Notes that something was pushed to a repository.
+    /// Creates a repository's rows on its first push.
     pub(super) fn note_repository(&mut self, at: &StoredRepository, time: Timestamp) -> Result<(), Failure> {
         if self.tables.repositories.has(&at.key())? { Ok(()) } else { self.make_repository(at, time) }
     }
 
-    /// Notes an event, of the project that has the name now.
+    /// Emits an event for the project that now has the name.
     pub(super) fn tell(&mut self, act: &Act, what: EventDetail) -> Result<(), Failure> {
         let scope = self.scope_told(&what)?;
         self.tell_in(scope, act, what)
@@ -110,19 +110,19 @@ impl<'t> Writing<'t> {
         what.project().map_or(Ok(None), |project| self.tables.meant(project.as_str()))
     }
 
-    /// Notes an event of a project with this scope.
+    /// Emits an event for the project with this scope.
     pub(super) fn tell_in(&mut self, scope: Option<ScopeId>, act: &Act, what: EventDetail) -> Result<(), Failure> {
         let seq = self.totals.next_event.max(1);
         self.totals.next_event = seq + 1;
         self.tables.outbox.put(&tables::position(seq), &Event { seq, act: act.clone(), what, scope })
     }
 
-    /// Lets the next event have a position no lower than `at_least`.
+    /// Raises the next event position to at least `at_least`.
     pub(super) fn raise_events(&mut self, at_least: u64) {
         self.totals.next_event = self.totals.next_event.max(at_least);
     }
 
-    /// Notes a candidate.
+    /// Adds a GC candidate.
     pub(super) fn nominate(
         &mut self,
         due: Timestamp,
@@ -164,7 +164,7 @@ impl<'t> Writing<'t> {
             if kind == Kind::Blob {
                 self.blob_linked(at, digest)?;
             }
-            // A blob counts from when a manifest pins it; one that comes after its manifest, at once.
+            // A blob counts once a manifest pins it, so one that arrives after its manifest counts at once.
             if kind == Kind::Manifest || self.tables.pins.any(&tables::item(at, digest))? {
                 self.count(at.project, digest, blob.size)?;
             }
@@ -172,7 +172,7 @@ impl<'t> Writing<'t> {
         Ok(blob)
     }
 
-    /// Ends what [`Writing::hold`] began; whether anybody still holds the bytes.
+    /// Reverses [`Writing::hold`]. Returns whether the bytes still have a holder.
     pub(super) fn let_go(&mut self, at: &StoredRepository, digest: &Digest, kind: Kind) -> Result<bool, Failure> {
         let row: HeldRow = self.tables.held.promised(&digest.to_key())?;
         if self.tables.holders.remove(&tables::holder(digest, kind, at))?
@@ -183,13 +183,13 @@ impl<'t> Writing<'t> {
         self.tables.is_held(digest)
     }
 
-    /// Keeps bytes nobody holds any more until `due`, when GC looks at them.
+    /// Retains unreferenced bytes until `due`, when GC evaluates them.
     pub(super) fn orphan(&mut self, digest: &Digest, due: Timestamp) -> Result<(), Failure> {
         self.keep_until(digest, due)?;
         self.nominate(due, digest, None)
     }
 
-    /// Something that named these bytes was deleted: they stay until then.
+    /// Retains bytes until `due`, after a reference to them was deleted.
     pub(super) fn keep_until(&mut self, digest: &Digest, due: Timestamp) -> Result<(), Failure> {
         let key = digest.to_key();
         let row: HeldRow = self.tables.held.promised(&key)?;
@@ -199,7 +199,7 @@ impl<'t> Writing<'t> {
         self.tables.held.put(&key, &HeldRow { keep: due, ..row })
     }
 
-    /// Notes that something is published in a repository: as a manifest, or as a linked blob that one pins.
+    /// Counts a digest as published in a repository: a manifest, or a linked blob that one pins.
     pub(super) fn count(&mut self, project: ProjectNumber, digest: &Digest, size: u64) -> Result<(), Failure> {
         let key = tables::counted(project, digest);
         let times = self.tables.counted.number(&key)?.unwrap_or_default();
@@ -210,7 +210,7 @@ impl<'t> Writing<'t> {
         self.tables.counted.put_raw(&key, &(times + 1).to_be_bytes())
     }
 
-    /// Ends what [`Writing::count`] noted.
+    /// Reverses [`Writing::count`].
     pub(super) fn discount(&mut self, project: ProjectNumber, digest: &Digest, size: u64) -> Result<(), Failure> {
         let key = tables::counted(project, digest);
         match self.tables.counted.number(&key)?.unwrap_or_default() {
@@ -224,7 +224,7 @@ impl<'t> Writing<'t> {
         }
     }
 
-    /// Changes what a project uses.
+    /// Changes a project's usage.
     pub(super) fn change_usage(
         &mut self,
         project: ProjectNumber,
@@ -243,13 +243,14 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
         Ok(self.projects.get::<ProjectRow>(name.as_bytes())?.map(|row| row.scope))
     }
 
-    /// What a project uses.
+    /// Returns a project's usage.
     pub(super) fn usage_of(&self, scope: &ScopeId) -> Result<UsageRow, Failure> {
         let Some(project) = self.project_number(scope)? else { return Ok(UsageRow::default()) };
         Ok(self.usage.get(&project.key())?.unwrap_or_default())
     }
 
-    /// A repository, there or not, of the project that has its name; `None`: there is no such project.
+    /// Resolves a repository, existing or not, in the project that has its name. Returns `None` if there is no such
+    /// project.
     pub(super) fn named(&self, name: &RepositoryName) -> Result<Option<(ScopeId, StoredRepository)>, Failure> {
         let Some(scope) = self.meant(name.project_str())? else { return Ok(None) };
         Ok(Some((scope, self.stored(&scope, name)?)))
@@ -262,7 +263,8 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
         Ok(StoredRepository { project, name: name.clone() })
     }
 
-    /// Under what number the rows of a project stand: that of what is said of it. `None`: nothing is.
+    /// Returns the number under which a project's rows are stored, which is its topic's number. Returns `None` if it
+    /// has no records.
     pub(super) fn project_number(&self, scope: &ScopeId) -> Result<Option<ProjectNumber>, Failure> {
         Ok(self.topics.number(&records::topic(&Topic::project(*scope)))?.map(ProjectNumber))
     }
@@ -293,7 +295,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
             || self.delete_hold_pins.has(&digest.to_key())?)
     }
 
-    /// A candidate as it stands here; `None` when nothing was ever said of its project, so that it has no rows.
+    /// Converts a candidate to its stored form. Returns `None` if its project has no records, and so no rows.
     pub(super) fn candidate(&self, candidate: &Candidate) -> Result<Option<StoredCandidate>, Failure> {
         let Candidate { due, digest, link } = candidate;
         let link = match link {
@@ -306,7 +308,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
         Ok(Some(StoredCandidate { due: *due, digest: *digest, link }))
     }
 
-    /// What is to be done with a candidate. The candidate is a hint: links, pins and leases decide.
+    /// Evaluates a candidate. The candidate is only a hint: links, pins and leases decide.
     pub(super) fn judge(&self, candidate: &StoredCandidate, now: Timestamp) -> Result<Verdict, Failure> {
         let digest = &candidate.digest;
         match &candidate.link {
@@ -333,7 +335,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
         Ok(if shared { Verdict::Unlink } else { Verdict::Free { size: blob.size } })
     }
 
-    /// What waits for a lease to end, of the first `limit` candidates.
+    /// Sums up the content that waits for a lease to end, over the first `limit` candidates.
     pub(super) fn waiting(&self, now: Timestamp, limit: usize) -> Result<Waiting, Failure> {
         let (mut waiting, mut seen, mut looked_at) = (Waiting::default(), BTreeSet::new(), 0);
         self.candidates.scan(&[], None, |key, _| {
@@ -347,7 +349,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
             let until = match self.judge(&found, now) {
                 Ok(Verdict::Leased(until)) if is_cache_lease(until, now) => return Ok(true),
                 Ok(Verdict::Leased(until)) => until,
-                // A run leaves what it can't judge, and says so.
+                // A GC run skips and reports candidates that it can't evaluate.
                 Ok(Verdict::Needed | Verdict::Unlink | Verdict::Free { .. }) | Err(Failure::Damaged(_)) => {
                     return Ok(true);
                 }
@@ -362,7 +364,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
         Ok(waiting)
     }
 
-    /// Whether a manifest anywhere needs bytes, or is made of them.
+    /// Whether any manifest pins this digest or has it as its own.
     pub(super) fn is_needed(&self, digest: &Digest) -> Result<bool, Failure> {
         let mut is_needed = self.holders.any(&tables::holders(digest, Kind::Manifest))?;
         if !is_needed {

@@ -1,5 +1,5 @@
-//! Random histories among the others and the engines: both tell the same, rows follow the records of all, and what the
-//! embedded engine keeps of the view is what follows from all records.
+//! Random histories across other sites and both engines. The engines must agree, rows must match the records, and the
+//! embedded engine's stored view must equal the view computed from all records.
 
 use proptest::prelude::*;
 use protocol::ledger::Ledger;
@@ -34,23 +34,23 @@ fn pushed(name: &str) -> ManifestValue {
     }
 }
 
-/// One thing that happens.
+/// One step of a history.
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// Among the others.
+    /// A step at the other sites.
     There(There),
-    /// At the engine itself.
+    /// A step at the engine.
     Here(Here),
-    /// The engine and a ledger meet.
+    /// The engine and a ledger exchange all records.
     Meet(usize),
-    /// The engine hears a part of what a ledger holds, in an order of its own.
+    /// The engine receives a shuffled subset of a ledger's records.
     Part(usize, u64),
 }
 
-/// What happens among the others.
+/// A step at the other sites.
 #[derive(Clone, Copy, Debug)]
 enum There {
-    /// Two ledgers meet.
+    /// Two ledgers exchange records.
     Gossip(usize, usize),
     Tag(usize, usize, Option<usize>),
     Push(usize, usize, usize),
@@ -63,7 +63,7 @@ enum There {
     Judge(usize, u8),
 }
 
-/// What is asked of the engine.
+/// An operation on the engine.
 #[derive(Clone, Copy, Debug)]
 enum Here {
     Push(usize, usize, bool),
@@ -116,7 +116,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What does not work where it stands is left out: a ledger refuses what would be void.
+/// Applies a step, or skips it if the ledger refuses to write a void record.
 fn apply(others: &mut Others, step: There, now: u64) {
     let scope = |ledger: &Ledger, repo: usize| scope_of(ledger, repository(REPOSITORIES[repo]).project_str());
     match step {
@@ -204,7 +204,7 @@ fn member(role: u32) -> Member {
     Member { roles: [role].into(), ..Member::default() }
 }
 
-/// Changes what is in force, on whatever it is now.
+/// Amends the current entries.
 async fn amend(meta: &dyn MetaStore, now: u64, write: impl FnOnce(Option<ScopeId>) -> Option<Write>) -> String {
     let entries = meta.entries(0, 9999).await.unwrap();
     let means_p =
@@ -260,7 +260,7 @@ async fn ask(meta: &dyn MetaStore, step: Here, now: u64) -> String {
     told
 }
 
-/// What listings show of a repository, without the numbers and times that depend on the order in which an engine reads the
+/// Returns a repository's listings, without the ids and times that depend on the order in which an engine reads the
 /// records of one batch.
 async fn shelf(meta: &dyn MetaStore, name: &RepositoryName) -> Vec<String> {
     let whole = ListingRange { offset: 0, limit: 99 };
@@ -284,7 +284,7 @@ async fn shelf(meta: &dyn MetaStore, name: &RepositoryName) -> Vec<String> {
     told
 }
 
-/// What the engine tells of its world.
+/// Returns the engine's observable state.
 async fn state(meta: &dyn MetaStore) -> Vec<String> {
     let mut told = Vec::new();
     for name in REPOSITORIES.map(repository) {
@@ -304,14 +304,14 @@ async fn state(meta: &dyn MetaStore) -> Vec<String> {
         entries.iter().filter_map(|entry| Some(format!("{:?} {:?}", entry.topic, entry.value.as_ref()?))).collect();
     entries.sort_unstable();
     told.extend(entries);
-    // Those of one repository name, digest and time come in an order of the engine's own.
+    // Candidates with the same repository name, digest and time come in an engine-specific order.
     let mut candidates = meta.candidates(at(10_000), None, 999).await.unwrap();
     candidates.sort_unstable();
     told.push(format!("{candidates:?}"));
     told
 }
 
-/// How many histories: `PROPTEST_CASES`, or as many as take some seconds.
+/// The number of histories: `PROPTEST_CASES`, or enough for a few seconds.
 fn cases() -> u32 {
     std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(48)
 }
@@ -322,7 +322,7 @@ fn sorted(mut taken: Taken) -> Taken {
     taken
 }
 
-/// Takes both engines through a history; they tell the same after each step, and what the records say.
+/// Runs a history on both engines. After each step they must agree with each other and with the records.
 async fn both_tell_the_same(steps: &[Step]) {
     let (memory, redb) = (Site::memory().meta, Site::redb_engine());
     let mut others = Others::new();
@@ -370,7 +370,7 @@ async fn a_project_that_is_opened_again_is_as_the_records_say() {
         .await;
 }
 
-/// The part comes before the whole in the order of digests.
+/// The child sorts before its index in digest order.
 #[tokio::test]
 async fn a_manifest_that_another_names_from_now_on_stays_though_it_is_deleted() {
     let steps = [

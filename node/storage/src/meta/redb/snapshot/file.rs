@@ -189,7 +189,7 @@ impl ChangeReader {
     }
 }
 
-/// The rows of a chain of files, in key order. Of several rows with one key, that of the last file counts.
+/// The rows of a chain of files, in key order. For duplicate keys the last file wins.
 pub(super) struct ChainRows(Vec<ChangeReader>);
 
 impl ChainRows {

@@ -36,7 +36,7 @@ struct ListedFile {
 pub struct SnapshotFolder<'a> {
     fs: &'a dyn FileSystem,
     dir: &'a Path,
-    /// By name, which is a time unless a person renamed the file.
+    /// By name, which is a time unless a user renamed the file.
     snapshots: BTreeMap<String, ListedFile>,
     parts: Vec<PathBuf>,
 }
@@ -73,7 +73,7 @@ impl<'a> SnapshotFolder<'a> {
         })
     }
 
-    /// When the newest snapshot was taken.
+    /// The time of the newest snapshot.
     #[must_use]
     pub fn newest_time(&self) -> Option<Timestamp> {
         self.timed().next().map(|(time, _)| time)

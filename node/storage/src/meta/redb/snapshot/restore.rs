@@ -19,7 +19,7 @@ use crate::meta::redb::{MetadataCopy, opening};
 /// Bytes of rows in one transaction: bounds the memory.
 pub(super) const BATCH: usize = 4 * 1024 * 1024;
 
-/// Pages kept in memory: everything is written once, in order.
+/// Page cache size. Everything is written once, in order.
 const CACHE: usize = 8 * 1024 * 1024;
 
 /// A snapshot that matched its checksums. Its files are open, so it stays readable when the node removes them.
@@ -57,10 +57,11 @@ impl MetadataSnapshot {
         Ok(())
     }
 
-    /// This snapshot as a database to read. It takes up to `len` bytes in the snapshots' folder `dir` until it is closed.
+    /// Returns this snapshot as a readable database. It takes up to `len` bytes in the snapshots' folder `dir` until it
+    /// is closed.
     ///
     /// # Errors
-    /// [`MetaError`] when the disk fails or can't spare the room.
+    /// [`MetaError`] when the disk fails or has too little space.
     pub fn temporary_database(&self, fs: &dyn FileSystem, dir: &Path, len: u64) -> Result<Arc<dyn File>, MetaError> {
         if let Source::Database(file) = &self.0 {
             return Ok(Arc::clone(file));

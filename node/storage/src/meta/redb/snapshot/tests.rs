@@ -89,7 +89,7 @@ fn content_of(state: &ReadTransaction) -> Content {
     state.list_tables().unwrap().map(|table| (table.name().to_owned(), rows(table.name()))).collect()
 }
 
-/// What `rebuild-index` would start from.
+/// Returns the content that `rebuild-index` would start from.
 fn recovered(disk: &SimDisk) -> Option<Content> {
     let snapshot = SnapshotFolder::read(&*disk.file_system(), Path::new(DIR)).unwrap().newest_intact()?;
     let file = SimDisk::new().file_system().open(Path::new("/copy"), Access::Create).unwrap();

@@ -1,4 +1,4 @@
-//! What a push takes in the metadata of a site that only hears of it.
+//! The metadata size of a push at a site that only receives its records.
 
 use redb::{ReadableTableMetadata as _, TableHandle as _};
 
