@@ -1,6 +1,7 @@
-//! How many records a site accepts from one author. Pure; holds no state.
+//! Limits on the records that a site accepts from one author.
 //!
-//! The limits decide what a site stores, never what a stored record means, so they are no part of the view or the level.
+//! The limits decide what a site stores, never what a stored record means, so they are not part of the view or the
+//! level.
 
 use std::collections::BTreeMap;
 use std::num::ParseIntError;

@@ -1,4 +1,4 @@
-//! What waits for one neighbour, and how much may still go to it and come from it.
+//! The send queues and rate limits for one neighbour.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use super::message::ShortRecordId;
 use super::{BATCH, BroadcastPlan, MAX_IDS, MAX_QUEUE};
 use crate::record::RecordId;
 
-/// A budget of bytes that fills with time, up to four seconds' worth. What is taken beyond it is owed.
+/// A token bucket of bytes that holds up to four seconds' worth. It can go into debt.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Budget {
     rate: i64,
@@ -24,7 +24,7 @@ impl Budget {
     fn fill(&mut self, now: Duration) {
         let gained =
             now.saturating_sub(self.at).as_micros().saturating_mul(self.rate.unsigned_abs().into()) / 1_000_000;
-        // What is less than a byte is kept for the next time.
+        // Fractions of a byte carry over to the next refill.
         if gained > 0 {
             self.left = self.left.saturating_add(i64::try_from(gained).unwrap_or(i64::MAX)).min(self.rate * 4);
             self.at = now;
@@ -36,7 +36,7 @@ impl Budget {
         self.left = self.left.saturating_sub(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
 
-    /// When something may be taken; not later than `now` when at once.
+    /// Returns the time at which tokens are available, or `now` if they already are.
     pub(super) fn ready(&mut self, now: Duration) -> Duration {
         self.fill(now);
         if self.left > 0 {
@@ -61,19 +61,19 @@ pub(super) struct Link {
     /// To be announced: by itself, and what nobody pushes.
     news: VecDeque<ShortRecordId>,
     offers: VecDeque<ShortRecordId>,
-    /// When the announcements go.
+    /// The time at which the announcements are sent.
     pub(super) news_due: Option<Duration>,
     give: Budget,
     pub(super) take: Budget,
-    /// The connection takes nothing ordinary before.
+    /// The connection accepts no ordinary records before this time.
     pub(super) held_until: Duration,
-    /// Something was dropped for want of room.
+    /// Whether something was dropped because a queue was full.
     dropped: bool,
-    /// Asked for in vain, in a row.
+    /// Consecutive requested records that it did not send.
     pub(super) unanswered: u32,
-    /// Since when.
+    /// The start of that run.
     pub(super) silent_since: Duration,
-    /// Nothing more is taken in from its announcements until this site has met it.
+    /// Whether its announcements are ignored until the next reconciliation with it.
     pub(super) overwhelms: bool,
     pub(super) gather: Duration,
 }
@@ -124,7 +124,7 @@ impl Link {
         self.give.ready(now).max(self.held_until)
     }
 
-    /// Forgets what waits for the neighbour and may not be said to it any more.
+    /// Drops queued items that the neighbour may no longer receive.
     pub(super) fn keep(&mut self, mut may: impl FnMut(&ShortRecordId) -> bool) {
         self.urgent.retain(|queued| may(&ShortRecordId::of(&queued.id)));
         self.ordinary.retain(|queued| may(&ShortRecordId::of(&queued.id)));
@@ -132,10 +132,10 @@ impl Link {
         self.offers.retain(&mut may);
     }
 
-    /// The next records that may go, one class at a time; nothing when all has gone, or must wait.
+    /// Returns the next records to push, one class at a time. Returns `None` if none are queued or they must wait.
     pub(super) fn next_push(&mut self, now: Duration) -> Option<(Vec<RecordId>, bool)> {
         let urgent = !self.urgent.is_empty();
-        // What is urgent is charged for and does not wait.
+        // Urgent records are charged to the budget but never wait.
         if !urgent && self.ready(now) > now {
             return None;
         }
@@ -168,7 +168,7 @@ impl Link {
         (!records.is_empty()).then_some((pushed, records))
     }
 
-    /// Whether it was left behind and nothing more waits for it: once.
+    /// Returns `true` once, when items were dropped and the queues have drained.
     pub(super) fn fell_behind(&mut self) -> bool {
         let through = self.urgent.is_empty() && self.ordinary.is_empty();
         through && std::mem::take(&mut self.dropped)

@@ -1,4 +1,4 @@
-//! The broadcast of one site. [`Broadcast`] owns its links, its trees, and what it looks out for.
+//! The broadcast state machine of one site. [`Broadcast`] owns its links, its trees, and the records it expects.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use crate::identity::NodeKey;
 use crate::record::{RecordId, ScopeId, UnverifiedRecord};
 use crate::roster::Roster;
 
-/// How long the owner may take to answer for what was handed to it, before another copy is taken.
+/// The time the owner has to confirm a delivered record, before another copy is accepted.
 const KEEPING: Duration = Duration::from_secs(10);
 
-/// What a record counts at least against a budget: judging it costs more than its bytes.
+/// The minimum charge of a record against a budget, since evaluating it costs more than its bytes.
 const LEAST: usize = 512;
 
-/// See the module.
+/// The broadcast state machine of one site.
 #[derive(Clone, Debug)]
 pub struct Broadcast {
     plan: BroadcastPlan,
@@ -30,7 +30,7 @@ pub struct Broadcast {
     links: BTreeMap<NodeKey, Link>,
     trees: BTreeMap<u64, Tree>,
     wanted: Wanted,
-    /// Handed to the owner, and when.
+    /// Records delivered to the owner, with the time of delivery.
     arriving: BTreeMap<ShortRecordId, Duration>,
 }
 
@@ -48,7 +48,7 @@ impl Broadcast {
         }
     }
 
-    /// A neighbour is there: its links are eager both ways until they prove needless.
+    /// Adds a neighbour. Its links are eager both ways until they prove redundant.
     pub fn up(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) {
         let metered = roster.place(&peer).is_some_and(|place| place.is_metered);
         let gather = if metered { self.plan.gather.max(BroadcastPlan::metered().gather) } else { self.plan.gather };
@@ -58,14 +58,14 @@ impl Broadcast {
         }
     }
 
-    /// A neighbour is gone, and what waited for it.
+    /// Removes a neighbour and its queues.
     pub fn down(&mut self, peer: &NodeKey) {
         self.links.remove(peer);
         self.trees.values_mut().for_each(|tree| tree.down(peer));
         self.wanted.down(peer);
     }
 
-    /// These records are kept: they are handed on.
+    /// Forwards records that the owner has stored.
     pub fn took(
         &mut self,
         notices: &[Notice],
@@ -85,7 +85,7 @@ impl Broadcast {
         effects
     }
 
-    /// Delivered and not kept: malformed, or left for later. Another copy is welcome.
+    /// Reports a delivered record that was not stored, because it is malformed or deferred. Another copy is accepted.
     pub fn refused(&mut self, id: &RecordId) {
         self.arriving.remove(&ShortRecordId::of(id));
     }
@@ -113,7 +113,7 @@ impl Broadcast {
             if Some(*peer) == from || holders.contains(peer) || !roster.may_hold(peer, &notice.scope) {
                 continue;
             }
-            // Who writes pushes to all: nobody else has it, and how many want to be fed by this site says nothing of that.
+            // The author pushes to all neighbours, whatever they pruned, since no other site has the record.
             let gives = tree.gives(peer) || came == RecordArrival::Here;
             let queued = Queued { id: notice.id, bytes: notice.bytes };
             if notice.urgent {
@@ -128,13 +128,13 @@ impl Broadcast {
         }
     }
 
-    /// Too many audiences to tell apart share one set of links.
+    /// Returns a scope's audience. Audiences beyond the limit share one set of links.
     fn audience(&self, roster: &dyn Roster, scope: &ScopeId) -> u64 {
         let audience = roster.audience_of(scope);
         if self.trees.contains_key(&audience) || self.trees.len() < MAX_TREES { audience } else { 0 }
     }
 
-    /// Takes a message of a neighbour.
+    /// Handles a message from a neighbour.
     pub fn receive(
         &mut self,
         peer: NodeKey,
@@ -153,7 +153,7 @@ impl Broadcast {
                 let cost = bytes.len().max(sheets.len() * LEAST);
                 link.take.take(cost, now);
                 let until = link.take.ready(now);
-                // What is urgent has a stream of its own, on which a flood hinders itself alone.
+                // Urgent records have their own stream, so a flood on it delays only itself.
                 if until > now && !urgent {
                     effects.push(BroadcastEffect::Pause { peer, until });
                 }
@@ -165,7 +165,7 @@ impl Broadcast {
             BroadcastMessage::Want(records) => {
                 for short in records {
                     let Some(notice) = held.find(&short) else { continue };
-                    // Knowing a name is no right.
+                    // Knowing a record's id gives no right to it.
                     if roster.may_hold(&peer, &notice.scope)
                         && let Some(link) = self.links.get_mut(&peer)
                     {
@@ -217,7 +217,7 @@ impl Broadcast {
             if let Some(link) = self.links.get_mut(&peer) {
                 link.unanswered = 0;
             }
-            // Not for this site: it is not kept, and not spoken of.
+            // This site may not hold it, so it is neither stored nor forwarded.
             if !roster.may_hold(&roster.me(), &scope) {
                 continue;
             }
@@ -233,7 +233,7 @@ impl Broadcast {
             if self.arriving.len() < MAX_ARRIVING {
                 self.arriving.insert(short, now);
                 let (_, asked) = self.wanted.came(&short);
-                // It answered before a feed brought it: that one would be the better feed.
+                // It answered before any feed delivered the record, so it would be a better feed.
                 if asked == Some(peer) && !urgent {
                     self.prefer(peer, short, &scope, roster, effects);
                 }
@@ -298,7 +298,7 @@ impl Broadcast {
             if !self.wanted.heard(*short, peer, due)
                 && let Some(link) = self.links.get_mut(&peer)
             {
-                // It has more than can be asked for one by one.
+                // It announced too many records to request one by one.
                 if !std::mem::replace(&mut link.overwhelms, true) {
                     effects.push(BroadcastEffect::Meet(peer));
                 }
@@ -308,7 +308,7 @@ impl Broadcast {
         self.ask(held, now, effects);
     }
 
-    /// Asks for what is due.
+    /// Requests the announced records that are overdue.
     fn ask(&mut self, held: &dyn NoticeLookup, now: Duration, effects: &mut Vec<BroadcastEffect>) {
         let mut asks: BTreeMap<NodeKey, Vec<ShortRecordId>> = BTreeMap::new();
         while let Some(due) = self.wanted.pop_due(now, self.plan.answer) {
@@ -337,7 +337,7 @@ impl Broadcast {
         }
     }
 
-    /// The connection takes nothing more until then: what is ordinary waits here, where it can be overtaken and dropped,
+    /// Holds back ordinary records for a peer until `until`. They wait here, where they can be overtaken and dropped,
     /// and not in the connection's queue.
     pub fn hold(&mut self, peer: &NodeKey, until: Duration) {
         if let Some(link) = self.links.get_mut(peer) {
@@ -345,14 +345,14 @@ impl Broadcast {
         }
     }
 
-    /// Rights have changed: what waits for a neighbour that may not have it any more is forgotten.
+    /// Handles changed rights by dropping queued records that a neighbour may no longer hold.
     pub fn roster_changed(&mut self, held: &dyn NoticeLookup, roster: &dyn Roster) {
         for (peer, link) in &mut self.links {
             link.keep(|short| held.find(short).is_some_and(|notice| roster.may_hold(peer, &notice.scope)));
         }
     }
 
-    /// A session with the neighbour is over: it is not behind any more, in either direction.
+    /// Records a finished reconciliation with the neighbour. Neither side is behind any more.
     pub fn met(&mut self, peer: &NodeKey) {
         if let Some(link) = self.links.get_mut(peer) {
             link.overwhelms = false;
@@ -376,13 +376,14 @@ impl Broadcast {
         effects
     }
 
-    /// When [`Broadcast::tick`] is to be called next; once a second does as well, but for what must not wait so long.
+    /// Returns the time for the next [`Broadcast::tick`]. Ticking once a second also works, except for items that must
+    /// not wait that long.
     pub fn due(&mut self, now: Duration) -> Option<Duration> {
         let links = self.links.values_mut().filter_map(|link| link.due(now)).min();
         [links, self.wanted.next_due()].into_iter().flatten().min()
     }
 
-    /// Sends what may go.
+    /// Sends everything that is ready.
     fn flush(&mut self, now: Duration, effects: &mut Vec<BroadcastEffect>) {
         for (&to, link) in &mut self.links {
             while let Some((records, urgent)) = link.next_push(now) {

@@ -1,4 +1,4 @@
-//! What neighbours send each other. One encoding each, bounded before anything is made of it.
+//! Broadcast messages between neighbours. Each has one encoding, and its size is checked before it is processed.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,13 +6,13 @@ use super::{MAX_IDS, MAX_MESSAGE};
 use crate::canonical;
 use crate::record::{RecordId, StoredRecord};
 
-/// The first half of a record's id. Nobody can make a second record for a given one; who writes two with the same delays
+/// The first half of a record's id. A second preimage is infeasible. An author who writes two colliding records delays
 /// one of them until reconciliation, which compares whole ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ShortRecordId(pub [u8; 16]);
 
 impl ShortRecordId {
-    /// Of an id.
+    /// Shortens a record id.
     #[must_use]
     pub const fn of(id: &RecordId) -> Self {
         let mut short = [0; 16];
@@ -25,7 +25,7 @@ impl ShortRecordId {
     }
 }
 
-/// A record with its value, as it travels.
+/// A record with its value, in wire form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EncodedRecord {
     /// Header and signature.
@@ -35,7 +35,7 @@ pub struct EncodedRecord {
 }
 
 impl EncodedRecord {
-    /// Of a record that is held.
+    /// Encodes a stored record.
     #[must_use]
     pub fn of(held: &StoredRecord) -> Self {
         Self { record: held.record.as_bytes().to_vec(), value: held.value.as_deref().map(<[u8]>::to_vec) }
@@ -47,39 +47,39 @@ impl EncodedRecord {
 pub enum BroadcastMessage {
     /// Records.
     Push {
-        /// Sent to every neighbour: copies of it say nothing about a link.
+        /// Whether it was sent to every neighbour. Duplicates then say nothing about a link.
         urgent: bool,
-        /// Which.
+        /// The records.
         sheets: Vec<EncodedRecord>,
     },
-    /// The sender has these.
+    /// The sender has these records.
     Announce {
-        /// Others push them; without it nobody does, and there is nothing to wait for.
+        /// Whether other peers push them. If not, there is no push to wait for.
         pushed: bool,
-        /// Which.
+        /// Their short ids.
         records: Vec<ShortRecordId>,
     },
-    /// Send these; they did not come by themselves.
+    /// Requests records that were not pushed.
     Want(Vec<ShortRecordId>),
-    /// Push no more records of the audience this one belongs to: they come sooner another way.
+    /// Asks to stop pushing records of this record's audience, since they arrive sooner another way.
     Prune(ShortRecordId),
-    /// Push them again.
+    /// Asks to resume pushing them.
     Graft(ShortRecordId),
 }
 
-/// Bytes that are no message.
+/// An error in decoding a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a broadcast message")]
 pub struct NotAMessage;
 
 impl BroadcastMessage {
-    /// As it travels.
+    /// Encodes the message.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         canonical::encode(self)
     }
 
-    /// Reads what a neighbour sent.
+    /// Decodes a message from a neighbour.
     pub fn decode(bytes: &[u8]) -> Result<Self, NotAMessage> {
         if bytes.len() > MAX_MESSAGE {
             return Err(NotAMessage);

@@ -1,21 +1,22 @@
-//! How a new record gets round: pushed along a few links, announced on the rest.
+//! Broadcast of new records: pushed along a few links, announced on the rest.
 //!
-//! After Plumtree (Leitão, Pereira, Rodrigues, "Epidemic Broadcast Trees", 2007), with what many authors, scopes and liars
-//! ask for:
+//! Based on Plumtree (Leitão, Pereira, Rodrigues, "Epidemic Broadcast Trees", 2007), extended for many authors, scopes
+//! and malicious peers:
 //!
-//! - A record is **pushed** at once to neighbours whose link is eager, and **announced** by a short hash to the others, in
-//!   batches. Who hears of one and does not get it soon asks for it. What is large is only announced, so that it crosses
-//!   each link's far end once.
-//! - Each site keeps a few eager links *towards* itself ([`BroadcastPlan::feeds`]), of those that proved quick; it asks
-//!   the others to stop. Several feeds cost that many copies and bridge what one that withholds would cut off. A feed
-//!   that says nothing while others do is replaced.
-//! - Before a record or a hash goes to a neighbour, the neighbour's right to its scope is asked ([`Roster::may_hold`]).
-//!   Eager links are kept per audience, since a scope travels among its members alone.
+//! - A record is **pushed** at once to neighbours whose link is eager, and **announced** by a short hash to the others,
+//!   in batches. A site requests an announced record that does not arrive soon. Large records are only announced, so
+//!   that each site receives them once.
+//! - Each site keeps a few fast eager links *towards* itself ([`BroadcastPlan::feeds`]), and asks the others to stop.
+//!   Several feeds cost that many copies, and tolerate a peer that withholds records. A feed that is silent while
+//!   others deliver is replaced.
+//! - A neighbour's right to a scope is checked before a record or a hash is sent to it ([`Roster::may_hold`]). Eager
+//!   links are kept per audience, since a scope travels only among its members.
 //! - **Urgent** records (revocation, denial) go first, and to every neighbour that may have them.
-//! - Budgets per neighbour, both ways: what would be too much at once waits; a neighbour that falls behind is left to
-//!   reconciliation ([`BroadcastEffect::Meet`]), which is the guarantee. Nothing here is: everything may be lost.
+//! - Each neighbour has a rate limit in both directions. Excess traffic waits, and a neighbour that falls behind is
+//!   left to reconciliation ([`BroadcastEffect::Meet`]). Only reconciliation guarantees delivery; broadcast may lose
+//!   anything.
 //!
-//! Persist before deliver: a record is handed on when its owner says it is kept ([`Broadcast::took`]), not before.
+//! A record is forwarded only after the owner reports it stored ([`Broadcast::took`]).
 
 mod link;
 mod machine;
@@ -36,45 +37,46 @@ use crate::roster::Roster;
 pub use machine::Broadcast;
 pub use message::{BroadcastMessage, EncodedRecord, NotAMessage, ShortRecordId};
 
-/// Most bytes of a message: a record of the largest size and what stands around it.
+/// Maximum message size: the largest record plus framing.
 pub const MAX_MESSAGE: usize = 128 * 1024;
 
 /// Most ids in a message.
 pub const MAX_IDS: usize = 512;
 
-/// How many bytes of records are put together in one message, unless one record needs more.
+/// The bytes of records batched into one message, unless one record needs more.
 pub const BATCH: usize = 32 * 1024;
 
-/// A record with its value of more bytes than this is announced only.
+/// A record that is larger than this, with its value, is only announced.
 pub const INLINE: u32 = 4 * 1024;
 
-/// Most records that wait to be pushed to a neighbour, of each class; it is left to reconciliation when there are more.
+/// Maximum queued pushes per neighbour and class. Beyond that the neighbour is left to reconciliation.
 pub const MAX_QUEUE: usize = 2048;
 
-/// Most records announced by one neighbour that this site looks out for.
+/// Maximum records announced by one neighbour that this site waits for.
 pub const MAX_WANTED: usize = 2048;
 
-/// Most records handed to the owner and not yet answered for.
+/// Maximum records delivered to the owner and not yet confirmed.
 pub const MAX_ARRIVING: usize = 8192;
 
-/// Most audiences told apart; scopes of others share the links of everyone's.
+/// Maximum distinct audiences. Further scopes share the links of the mesh-wide audience.
 pub const MAX_TREES: usize = 256;
 
-/// Up to so many records of one reconciliation are announced; the rest is [`RecordArrival::Bulk`].
+/// The most records of one reconciliation that are announced. The rest is [`RecordArrival::Bulk`].
 pub const MAX_REPORTED: usize = 64;
 
-/// How many asked-for records a neighbour may fail to send in a row before it is found to announce what it has not; and for
-/// how long at least: one question names hundreds, and a busy machine answers late.
+/// The number of consecutive requested records that a neighbour may fail to send before its announcements count as
+/// false. The failures must also last a minimum time, since one request names hundreds and a busy machine responds
+/// late.
 pub const MAX_UNANSWERED: u32 = 256;
 /// See [`MAX_UNANSWERED`].
 pub const SILENCE: Duration = Duration::from_secs(30);
 
-/// A record, as far as handing it on needs to know it.
+/// The metadata of a record that broadcast needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// Which.
+    /// The record's id.
     pub id: RecordId,
-    /// Whose it may be.
+    /// Its scope, which determines the sites that may hold it.
     pub scope: ScopeId,
     /// Its size on the wire, header and value.
     pub bytes: u32,
@@ -82,13 +84,13 @@ pub struct Notice {
     pub urgent: bool,
 }
 
-/// The records this site holds, by the short names used here.
+/// A lookup of this site's records by short id.
 pub trait NoticeLookup {
-    /// The record of that name.
+    /// Finds the record with this short id.
     fn find(&self, short: &ShortRecordId) -> Option<Notice>;
 }
 
-/// How a record came to be kept.
+/// The way a stored record arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordArrival {
     /// It was written here, or had waited here.
@@ -97,83 +99,83 @@ pub enum RecordArrival {
     Pushed(NodeKey),
     /// It came by reconciliation, with few others: it is announced, and pushed to nobody.
     Reconciled(NodeKey),
-    /// It came by reconciliation, with more than [`MAX_REPORTED`]: to one who was away, whose neighbours have them, or will by
-    /// reconciliation too. Nobody is told, unless it is urgent.
+    /// It came by reconciliation, with more than [`MAX_REPORTED`] others, to a site that was offline. Its neighbours
+    /// have them or will reconcile too, so it is not forwarded unless it is urgent.
     Bulk(NodeKey),
 }
 
-/// What is to be done.
+/// An action for the owner to perform.
 #[derive(Clone, Debug)]
 pub enum BroadcastEffect {
-    /// Send these records: [`BroadcastMessage::Push`]. What is no longer there is left out.
+    /// Send these records as a [`BroadcastMessage::Push`], skipping any that are no longer stored.
     Push {
-        /// To whom.
+        /// The recipient.
         to: NodeKey,
-        /// Which, in this order.
+        /// The records, in order.
         records: Vec<RecordId>,
-        /// On the stream for what is urgent, which is read first.
+        /// Whether to use the urgent stream, which is read first.
         urgent: bool,
     },
     /// Send this message.
     Send {
-        /// To whom.
+        /// The recipient.
         to: NodeKey,
         /// An encoded [`BroadcastMessage`].
         bytes: Vec<u8>,
     },
-    /// Check these, keep them, then say so by [`Broadcast::took`], or by [`Broadcast::refused`].
+    /// Verify and store these records, then report by [`Broadcast::took`] or [`Broadcast::refused`].
     Deliver {
-        /// Who sent them.
+        /// The sender.
         from: NodeKey,
-        /// Not here yet, as far as was known; each with the value that came along.
+        /// Records not known to be stored yet, each with the value that came with it.
         parcels: Vec<(UnverifiedRecord, Option<Vec<u8>>)>,
     },
     /// Read nothing more from that neighbour's stream of ordinary records until then.
     Pause {
-        /// Whom.
+        /// The neighbour.
         peer: NodeKey,
-        /// Until when.
+        /// The end of the pause.
         until: Duration,
     },
     /// Reconcile with that neighbour: one of the two fell behind the other.
     Meet(NodeKey),
-    /// The neighbour did wrong; it is to be cut off.
+    /// The neighbour violated the protocol. Disconnect it.
     Failed(NodeKey, Fault),
 }
 
-/// What a neighbour did wrong.
+/// A neighbour's protocol violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// Bytes that are no message, or too many.
+    /// A malformed or oversized message.
     #[error("the neighbour sent an invalid broadcast message")]
     Message,
     /// A record that can't be read.
     #[error("the neighbour sent a malformed record")]
     Record,
-    /// It announces what it does not send.
+    /// It announces records that it does not send.
     #[error("the neighbour announces records that it does not send when asked")]
     Unanswered,
 }
 
-/// How a site takes part.
+/// A site's broadcast parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BroadcastPlan {
     /// Links kept eager towards this site, at least 1.
     pub feeds: usize,
-    /// How long announcements are gathered.
+    /// The time for which announcements are batched.
     pub gather: Duration,
-    /// How long an announced record may take to come by itself.
+    /// The time to wait for a push of an announced record.
     pub patience: Duration,
-    /// How long one that was asked for may take.
+    /// The timeout for a requested record.
     pub answer: Duration,
     /// Bytes a second of ordinary records sent to one neighbour.
     pub give: u32,
-    /// Bytes a second of ordinary records taken from one neighbour.
+    /// Bytes a second of ordinary records accepted from one neighbour.
     pub take: u32,
 }
 
 impl BroadcastPlan {
-    /// Of an ordinary site.
+    /// The parameters of an ordinary site.
     #[must_use]
     pub const fn usual() -> Self {
         Self {
@@ -186,7 +188,7 @@ impl BroadcastPlan {
         }
     }
 
-    /// Of a site whose traffic is paid by the byte: each record comes once, and reconciliation mends the rest.
+    /// The parameters of a site with metered traffic: each record arrives once, and reconciliation repairs the rest.
     #[must_use]
     pub const fn metered() -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! Sites in a small network with a clock of its own; then neighbours that do wrong, one guard each.
+//! Tests on a small simulated network, and of each guard against misbehaving neighbours.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -20,7 +20,7 @@ fn key(number: u8) -> NodeKey {
     NodeKey([number; 32])
 }
 
-/// Everyone may hold what is open; of the closed scope, those below `insiders`.
+/// A roster in which all sites may hold the open scope, and those below `insiders` the closed one.
 struct Grants {
     me: NodeKey,
     insiders: u8,
@@ -213,7 +213,7 @@ fn links_that_bring_copies_in_vain_are_asked_to_stop_but_for_the_feeds() {
     for number in 0..60 {
         let (tag, value) = record(number, OPEN, RecordKind::TAG, 40);
         let now = Duration::from_millis(number * 300);
-        // The first brings it, all others bring it again.
+        // The first peer delivers it, and all others deliver duplicates.
         for peer in peers {
             if stopped.contains(&key(peer)) {
                 continue;
@@ -269,7 +269,7 @@ fn a_feed_that_falls_silent_is_replaced() {
     assert!(said.iter().any(|(to, message)| *to == idle && matches!(message, BroadcastMessage::Graft(_))), "{said:?}");
 }
 
-// Neighbours that do wrong.
+// Misbehaving neighbours.
 
 #[test]
 fn who_announces_what_it_does_not_send_is_found_out_and_bounded() {
@@ -302,7 +302,7 @@ fn who_answers_late_is_not_taken_for_a_liar() {
         store.put(&record, value);
         records.push(ShortRecordId::of(&record.id()));
     }
-    // All are asked for at once, and come when the time for each has passed.
+    // All are requested at once, and arrive after each one's timeout.
     let nothing = Store::default();
     let news = BroadcastMessage::Announce { pushed: false, records }.encode();
     let effects = broadcast.receive(key(1), &news, &nothing, NOTHING, &grants);
@@ -331,7 +331,7 @@ fn a_flood_of_records_is_read_more_slowly_and_a_revocation_is_not() {
         }
         (paused, broadcast, grants)
     };
-    // 8 MB came at once, of which four seconds' worth were let in: it is owed at 1 MiB a second.
+    // 8 MB arrived at once, and four seconds' worth was admitted. The debt is repaid at 1 MiB a second.
     let (until, mut broadcast, grants) = paused(BroadcastPlan::usual());
     let until = until.unwrap();
     assert!(until > Duration::from_secs(3) && until < Duration::from_secs(6), "{until:?}");
@@ -424,14 +424,14 @@ fn a_copy_that_was_refused_does_not_keep_a_good_one_out() {
     assert!(!delivers(&broadcast.receive(key(2), &push, &empty, NOTHING, &grants)), "it is on its way");
     broadcast.refused(&tag.id());
     assert!(delivers(&broadcast.receive(key(2), &push, &empty, NOTHING, &grants)));
-    // An owner that never answers for it does not keep it out for ever.
+    // An owner that never confirms the record does not block it forever.
     let later = Duration::from_secs(60);
     assert!(delivers(&broadcast.receive(key(1), &push, &empty, later, &grants)));
 }
 
 // Many sites.
 
-/// When, which, from, to, what.
+/// A message in flight: time, sequence number, sender, recipient, bytes.
 type Flying = (Duration, u64, u8, u8, Vec<u8>);
 
 /// Delivers in the order of time, with delay and loss; links are those of a ring with chords.
@@ -524,8 +524,8 @@ impl Group {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// Every record reaches all who may have it, and nobody else; over links that lose messages, which those of sites do
-    /// only when they break, still nobody else.
+    /// Every record reaches all sites that may have it, and no others. Over lossy links (real ones lose messages only
+    /// when they break), it still reaches no others.
     #[test]
     fn every_record_reaches_all_who_may_have_it(seed: u8, loss in 0_usize..2, records in proptest::collection::vec((0_u8..12, any::<bool>(), 0_usize..6000), 1..20)) {
         let mut group = Group::new(12, loss * 20, seed);

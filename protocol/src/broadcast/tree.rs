@@ -1,7 +1,7 @@
-//! Which links are eager, for the scopes of one audience.
+//! The eager links for the scopes of one audience.
 //!
-//! Each end decides about what comes *to* it: it lets the neighbours push that bring records first, and asks the others
-//! to stop. What a site pushes to a neighbour is therefore the neighbour's choice.
+//! Each end controls its *incoming* pushes: it keeps the neighbours that deliver records first, and asks the others to
+//! stop. A neighbour thus chooses whether this site pushes to it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,13 +9,13 @@ use std::time::Duration;
 use super::message::ShortRecordId;
 use crate::identity::NodeKey;
 
-/// So many copies that came too late, in a row, and a link may be asked to stop.
+/// The number of consecutive late copies after which a link may be pruned.
 const LATE: u32 = 3;
 
-/// A feed that brought nothing, not even late, while so many records came, feeds no more.
+/// A feed is dropped if it delivers nothing, not even late, while this many records arrive.
 const SILENT: u32 = 48;
 
-/// How long after a change of feeds the next is looked for.
+/// The delay after a change of feeds before the next is sought.
 const REST: Duration = Duration::from_secs(2);
 
 /// One link, as the scopes of the audience use it.
@@ -25,14 +25,14 @@ struct Arm {
     gives: bool,
     /// The neighbour is to push to this site.
     feeds: bool,
-    /// Copies that came too late, in a row.
+    /// Consecutive late copies.
     late: u32,
-    /// Records that came otherwise since it last brought any.
+    /// Records that arrived by other routes since it last delivered any.
     silent: u32,
 }
 
 impl Arm {
-    /// Eager both ways, as a new link is: so that what happens first gets through.
+    /// A new link, eager both ways so that the first records get through.
     const NEW: Self = Self { gives: true, feeds: true, late: 0, silent: 0 };
 
     const fn is_feeding(&self) -> bool {
@@ -40,11 +40,11 @@ impl Arm {
     }
 }
 
-/// See the module.
+/// The eager links of one audience.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tree {
     arms: BTreeMap<NodeKey, Arm>,
-    /// A record of the audience, to name it by.
+    /// A record that identifies the audience in messages.
     sample: Option<ShortRecordId>,
     rest_until: Duration,
 }
@@ -54,7 +54,7 @@ impl Tree {
         self.arms.remove(peer);
     }
 
-    /// Whether records are pushed to that neighbour. It is one of this audience.
+    /// Whether records are pushed to this neighbour, which must be in the audience.
     pub(super) fn gives(&mut self, peer: &NodeKey) -> bool {
         self.arms.entry(*peer).or_insert(Arm::NEW).gives
     }
@@ -63,7 +63,7 @@ impl Tree {
         self.arms.entry(*peer).or_insert(Arm::NEW).gives = gives;
     }
 
-    /// A record was pushed first by that neighbour, or came another way.
+    /// Records the first arrival of a record, pushed by `by` or by another route.
     pub(super) fn came(&mut self, short: ShortRecordId, by: Option<&NodeKey>) {
         self.sample = Some(short);
         if let Some(by) = by {
@@ -79,13 +79,13 @@ impl Tree {
         }
     }
 
-    /// A copy came from that neighbour of what was here; whether it is to stop.
+    /// Records a duplicate from a neighbour. Returns whether to prune it.
     pub(super) fn came_late(&mut self, by: &NodeKey, feeds: usize) -> bool {
         let enough = self.feeding() > feeds;
         let arm = self.arms.entry(*by).or_insert(Arm::NEW);
         arm.silent = 0;
         arm.late = arm.late.saturating_add(1);
-        // One that was asked already, and goes on, is asked again now and then.
+        // A pruned neighbour that keeps pushing is pruned again periodically.
         let stops = arm.late >= LATE && (enough || !arm.feeds);
         if stops {
             (arm.feeds, arm.late) = (false, 0);
@@ -97,7 +97,7 @@ impl Tree {
         self.arms.values().filter(|arm| arm.is_feeding()).count()
     }
 
-    /// Who is to push again, since too few do; and a record that names the audience.
+    /// Picks a neighbour to graft if there are too few feeds. Returns it with a record that identifies the audience.
     pub(super) fn graft(
         &mut self,
         feeds: usize,
@@ -116,7 +116,7 @@ impl Tree {
         Some((peer, sample))
     }
 
-    /// That neighbour had what no feed brought in time: it is a better one.
+    /// Makes a neighbour a feed, because it had a record that no feed delivered in time.
     pub(super) fn prefer(&mut self, peer: &NodeKey) -> bool {
         let arm = self.arms.entry(*peer).or_insert(Arm::NEW);
         let was = arm.feeds;

@@ -1,4 +1,4 @@
-//! Garbage collection: which candidates a run looks at, what it takes, and when that comes back to the disk.
+//! Garbage collection: selects candidates, removes garbage, and empties the trash.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,17 +9,17 @@ use super::{GcMode, GcReport, Store, StoreError};
 use crate::meta::prune::{PruneBlobs, PrunedBlobs};
 use crate::meta::{Candidate, MetaError, Verdict};
 
-/// Candidates looked at between two looks at the clock.
+/// Candidates examined between two clock readings.
 const GC_BATCH: usize = 256;
 
 impl Store {
-    /// Looks at every candidate that is due and takes what nobody needs. Runs beside pushes and pulls; its cost
-    /// follows the garbage, not the store. A dry one only reports, judging each candidate as if it were the only one:
-    /// bytes that two repositories let go at once are told as links only. Ends early, with what it did so far, once
-    /// `stop` says so: asked before each candidate.
+    /// Evaluates every due candidate and removes unneeded content. Runs concurrently with pushes and pulls, at a cost
+    /// proportional to the garbage. A dry run only reports, and evaluates each candidate alone, so bytes that two
+    /// repositories release at once are reported only as links. `stop` is polled before each candidate, and ends the
+    /// run with a partial report.
     ///
     /// # Errors
-    /// [`StoreError`]; what was taken so far stays taken. A candidate whose rows are damaged is logged and left.
+    /// [`StoreError`]; progress so far is kept. A candidate with damaged rows is logged and skipped.
     pub async fn collect_garbage(
         &self,
         haste: GcMode,
@@ -28,15 +28,15 @@ impl Store {
         let (mut report, dry_run) = (GcReport::default(), haste == GcMode::Dry);
         let in_haste = haste == GcMode::Now || (!dry_run && self.is_tight());
         if !dry_run {
-            // First, for on a full disk it may be what lets the run commit at all; at the end its error counts.
+            // Empty the trash first, since on a full disk that may let the run commit. An error counts only at the end.
             if let Err(error) = self.empty_trash(&mut report, in_haste).await {
                 tracing::warn!(%error, "the trash could not be emptied");
             }
         }
         let now = self.clock.now();
-        // What a delete left is no candidate that is due; in haste it is looked at all the same.
+        // Deleted content is not due yet, but an urgent run examines it anyway.
         let due = if in_haste { Timestamp(u64::MAX) } else { now };
-        // What pushers were told before a restart is not known. Only an administrator's order passes over that.
+        // Responses to pushers from before a restart are unknown. Only an administrator's request overrides that.
         let doubt = in_haste.then_some(if haste == GcMode::Now { Duration::ZERO } else { self.leases.exists });
         let mut after = None;
         // A link may be a candidate more than once (its push, a later delete); a real run takes it the first time. As
@@ -44,7 +44,7 @@ impl Store {
         let mut foreseen = BTreeSet::new();
         loop {
             if !dry_run {
-                // A batch writes, and may itself be what makes room scarce.
+                // A batch writes, and may itself use up the space.
                 self.make_room();
             }
             let batch = self.meta().candidates(due, after.take(), GC_BATCH).await?;
@@ -68,7 +68,7 @@ impl Store {
                         report.freed += 1;
                         report.freed_bytes += size;
                     }
-                    // It stays a candidate, and what comes after it is no worse for it.
+                    // It stays a candidate, and does not affect the following ones.
                     Err(StoreError::Meta(MetaError::Damaged(what))) => {
                         tracing::error!(digest = %candidate.digest, %what,
                             "a garbage candidate can't be checked and is kept");
@@ -90,8 +90,8 @@ impl Store {
         Ok(report)
     }
 
-    /// Drops this site's copy of blobs that other sites keep; bytes that nothing else holds go to the trash. A blob stays
-    /// while a pushing client relies on having been told that it exists.
+    /// Drops this site's copy of blobs that other sites keep; bytes that nothing else holds go to the trash. A blob
+    /// stays while a pushing client relies on a response that it exists.
     ///
     /// # Errors
     /// [`StoreError`]. Blobs that were unlinked by then are left to garbage collection.
@@ -106,11 +106,11 @@ impl Store {
         Ok(pruned)
     }
 
-    /// Removes for good what was in the trash for its time; in haste all of it: room is worth more than a second chance.
+    /// Permanently deletes expired trash. An urgent run deletes all of it, since space matters more than recovery.
     pub(super) async fn empty_trash(&self, report: &mut GcReport, in_haste: bool) -> Result<(), StoreError> {
         let now = self.clock.now();
         let before = if in_haste {
-            // Also what a clock that was ahead said goes there later.
+            // Includes trash dated in the future by a clock that was ahead.
             Timestamp(u64::MAX)
         } else {
             Timestamp(now.0.saturating_sub(u64::try_from(self.leases.trash.as_millis()).unwrap_or(u64::MAX)))
@@ -121,7 +121,8 @@ impl Store {
         Ok(())
     }
 
-    /// `doubt` is given in haste: for how long after a restart every older blob counts as relied on.
+    /// Collects one candidate. `doubt` is set in an urgent run: the time after a restart for which every older blob
+    /// counts as relied on.
     pub(super) async fn collect_one(
         &self,
         candidate: &Candidate,
@@ -134,7 +135,7 @@ impl Store {
                 Verdict::Leased(until) if !self.end_keep(&candidate.digest, until, doubt, now).await? => {
                     return Ok(Verdict::Leased(until));
                 }
-                // It is looked at again when it is due.
+                // It is evaluated again when it is due.
                 Verdict::Needed if candidate.due > now => return Ok(Verdict::Needed),
                 Verdict::Leased(_) | Verdict::Needed | Verdict::Unlink | Verdict::Free { .. } => {}
             }
@@ -149,7 +150,7 @@ impl Store {
         Ok(verdict)
     }
 
-    /// Lets go of what only a delete keeps until then, unless a pusher was told shortly before that it exists.
+    /// Ends a delete's grace period early, unless a pusher recently got a response that the blob exists.
     async fn end_keep(
         &self,
         digest: &Digest,

@@ -1,4 +1,4 @@
-//! Garbage collection through the store: what a run frees, when it ends, and what holds it up.
+//! Tests of garbage collection through the store: freed content, stopping, and conditions that delay it.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -35,7 +35,7 @@ async fn store_over(yard: &Yard, meta: Arc<dyn MetaStore>, blobs: MemoryBlobs) -
     store
 }
 
-/// Pushes that many blobs of ten bytes which nobody will name, and lets their leases end.
+/// Pushes `count` unreferenced ten-byte blobs, and lets their leases expire.
 async fn garbage(yard: &Yard, store: &Store, count: usize) -> Vec<Digest> {
     let mut all = Vec::new();
     for n in 0..count {

@@ -1,6 +1,7 @@
-//! Blobs that are out of service until a push or a repair replaces them.
+//! Blobs that are quarantined until a push or a repair replaces them.
 //!
-//! Their rows are the truth. The set here names the rows to look at, and is rebuilt from the quarantine and by each scrub.
+//! Their rows are authoritative. The set here only names the rows to check, and is rebuilt from the quarantine and by
+//! each scrub.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use crate::blobs::DamagedBlob;
 /// Most damaged blobs that are tracked. The next scrub finds the others.
 const MAX_DAMAGED: usize = 65_536;
 
-/// See the module.
+/// The digests of blobs that may be damaged.
 #[derive(Debug, Default)]
 pub(super) struct DamagedBlobs {
     suspects: watch::Sender<BTreeSet<Digest>>,
@@ -27,7 +28,7 @@ impl Store {
         self.damaged.suspects.send_if_modified(|suspects| suspects.len() < MAX_DAMAGED && suspects.insert(digest));
     }
 
-    /// A signal of each further damaged blob.
+    /// Subscribes to newly damaged blobs.
     #[must_use]
     pub fn damage_signal(&self) -> watch::Receiver<BTreeSet<Digest>> {
         self.damaged.suspects.subscribe()
@@ -47,7 +48,7 @@ impl Store {
                     suspects.remove(&digest);
                     false
                 });
-                // It may have been found damaged again since the first look.
+                // It may have been found damaged again since the first check.
                 if !self.is_damaged(&digest).await? {
                     continue;
                 }

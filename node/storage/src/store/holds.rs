@@ -1,6 +1,8 @@
-//! When holds on deleted content end: after their period, on an operator's order, or last of all on a nearly full disk.
+//! Ends holds on deleted content: after their period, on an operator's request, or as a last resort on a nearly full
+//! disk.
 //!
-//! State: [`HoldWatch`], which a restart resets to the safe side, and a setting that says what a full disk took.
+//! State: [`HoldWatch`], which a restart resets to the safe side, and a setting that records the holds that a full disk
+//! ended.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -20,7 +22,7 @@ const PAGE: usize = 256;
 /// Digests whose sizes are added up for a report.
 const COUNTED: usize = 16_384;
 
-/// How long the disk must be nearly full before it ends holds. Caches give their space back in this time.
+/// The time the disk must be nearly full before holds are ended. Caches free their space in this time.
 const FULL_FOR: Duration = Duration::from_secs(60);
 
 /// The setting that holds a [`HoldsEndedEarly`].
@@ -28,7 +30,7 @@ const ENDED_EARLY: &str = "holds.ended_early";
 
 type Stop<'a> = &'a (dyn Fn() -> bool + Send + Sync);
 
-/// What runs of garbage collection have seen of the clock and the disk.
+/// The clock and disk state observed by earlier garbage collection runs.
 #[derive(Debug)]
 pub(super) struct HoldWatch {
     clock: HoldClock,
@@ -42,19 +44,19 @@ impl HoldWatch {
 }
 
 impl Store {
-    /// How long a hold lasts.
+    /// The duration of a hold.
     #[must_use]
     pub const fn hold_period(&self) -> Duration {
         self.leases.hold
     }
 
-    /// When a hold ends.
+    /// The time at which a hold ends.
     #[must_use]
     pub fn hold_end(&self, hold: &ManifestHold) -> Timestamp {
         hold.start.plus(self.leases.hold)
     }
 
-    /// How much is on hold.
+    /// Returns the totals of content on hold.
     ///
     /// # Errors
     /// [`StoreError::Meta`].

@@ -1,4 +1,4 @@
-//! What was deleted and collected is in the trash for a while: whoever brings an image back finds its bytes there.
+//! Restores a deleted image's bytes from the trash, where they stay for a while after collection.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +14,9 @@ use crate::reading::Reading;
 use ground::workers::TaskScope;
 
 impl Store {
-    /// Gives a deleted manifest, and the blobs it needs, what the trash has of them. That the repository had them is what the
-    /// record of the manifest in the project `from` says. The blobs are linked only while the project `into` has the name.
-    /// What is not there any more is left out.
+    /// Restores a deleted manifest and its blobs from the trash. The manifest's record in the project `from` shows that
+    /// the repository had them. The blobs are linked only while the project `into` has the name. Missing ones are
+    /// skipped.
     pub async fn take_from_trash(
         &self,
         (repository, from, into): (&RepositoryName, ScopeId, ScopeId),
@@ -73,7 +73,7 @@ impl Store {
         Ok(())
     }
 
-    /// What the last versions of a manifest, and those before its delete, say of its blobs.
+    /// Returns the blob claims of a manifest's heads and of the versions before its delete.
     async fn claims_of(&self, manifest: &Topic) -> Result<Vec<BlobClaim>, StoreError> {
         let heads = self.meta().heads(manifest).await?;
         let mut said = heads.clone();
@@ -89,8 +89,8 @@ impl Store {
         Ok(claims)
     }
 
-    /// Whether the claimed bytes are in their place, if need be from the trash. The caller holds the digest's lock.
-    /// Bytes that nobody vouches for are read first: who knows a digest and nothing else gets nothing by it.
+    /// Whether the claimed bytes are in place, after restoring them from the trash if needed. The caller holds the
+    /// digest's lock. Bytes without a trusted row are verified first, so knowing only a digest gives no access.
     async fn find_claimed(&self, claim: &BlobClaim, scope: &TaskScope) -> Result<bool, StoreError> {
         let BlobClaim { digest, size, root: Some(root) } = *claim else { return Ok(false) };
         // After a rebuild from an older snapshot, a file can be in its place without a row.

@@ -1,4 +1,4 @@
-//! Committing a blob: what is refused leaves no bytes, and its session for another try.
+//! Tests of committing a blob: a refused commit leaves no bytes, and keeps its session for a retry.
 
 use bytes::Bytes;
 use protocol::Algorithm;
@@ -31,7 +31,7 @@ fn digest() -> Digest {
 }
 
 impl Site {
-    /// A store with a session in which `abc` has come.
+    /// Creates a store with a session that has received `abc`.
     async fn new() -> Self {
         let (yard, meta) = (Yard::new(), MemoryMeta::default());
         let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));

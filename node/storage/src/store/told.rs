@@ -1,8 +1,8 @@
-//! Which blobs pushers were told to exist while a manifest needed them. Such an answer writes nothing: a delete leaves bytes
-//! for as long as it may be relied on. Only a run of garbage collection in haste has to know whether there was one.
+//! Tracks pinned blobs that were reported to pushers as existing. Such a response writes nothing, because a delete
+//! retains bytes for as long as it may be relied on. Only an urgent garbage collection needs to know about it.
 //!
-//! Owns one entry for each such digest and repository, until a manifest that names the blob arrives there. It is forgotten with the process, after which all that was there before may have
-//! been told.
+//! State: one entry per digest and repository, until a manifest that references the blob arrives there. It is lost on
+//! restart, after which any older blob may have been reported.
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use ground::cost::Mutex;
 use protocol::{Digest, RepositoryName, Timestamp};
 
-/// Most digests remembered, some 10 MB. When there are more, all may have been told.
+/// Maximum digests tracked, about 10 MB. Beyond that, all blobs count as reported.
 const MOST: usize = 1 << 16;
 
 #[derive(Debug)]
@@ -19,9 +19,9 @@ pub(super) struct Told(Mutex<Answers>);
 
 #[derive(Debug)]
 struct Answers {
-    /// All answers since then are known.
+    /// All responses since this time are tracked.
     since: Timestamp,
-    /// Until when each is relied on.
+    /// The time until which each response is relied on.
     until: BTreeMap<(Digest, [u8; 32]), Timestamp>,
 }
 
@@ -34,7 +34,7 @@ impl Told {
         Self(Mutex::new(Answers { since: now, until: BTreeMap::new() }))
     }
 
-    /// Notes that somebody is about to hear that it exists.
+    /// Records that a client is about to get a response that the blob exists.
     pub(super) fn note(&self, repository: &RepositoryName, digest: &Digest, until: Timestamp, now: Timestamp) {
         let mut answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if answers.until.len() >= MOST {
@@ -47,12 +47,12 @@ impl Told {
         *known = until.max(*known);
     }
 
-    /// Nobody who pushes to this repository relies on the blob any more.
+    /// Records that no pusher to this repository relies on the blob any more.
     pub(super) fn forget(&self, repository: &RepositoryName, digest: &Digest) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).until.remove(&key(repository, digest));
     }
 
-    /// Whether somebody may have been told less than `lease` ago that bytes exist which came at `committed`.
+    /// Whether a blob committed at `committed` may have been reported as existing less than `lease` ago.
     pub(super) fn may_be_relied_on(
         &self,
         digest: &Digest,

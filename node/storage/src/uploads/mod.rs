@@ -1,12 +1,12 @@
 //! Upload sessions: blobs that are still being received.
 //!
-//! An upload session is a file `uploads/<id>`, the tree over it `uploads/<id>.tree`, and a sidecar `uploads/<id>.session`
-//! that says whose it is and how far its hash has come. The sidecar is extended or replaced after each PATCH and at
-//! checkpoints within a long one, so a session survives kill -9: after a restart it reports the last checkpoint, never
-//! more. A power cut may lose a session; nothing about one is promised across it.
+//! A session is a file `uploads/<id>`, its tree `uploads/<id>.tree`, and a sidecar `uploads/<id>.session` with its
+//! owner and hash state. The sidecar is extended or replaced after each PATCH and at checkpoints within a long one, so
+//! a session survives kill -9: after a restart it reports the last checkpoint, never more. A power cut may lose a
+//! session.
 //!
-//! [`StagedBlob`] is the proof that a file's bytes hash to a digest and are synced: only this room makes one, and
-//! [`crate::blobs::BlobStore::commit`] takes nothing else.
+//! [`StagedBlob`] proves that a file's bytes match a digest and are synced. Only this module creates one, and
+//! [`crate::blobs::BlobStore::commit`] accepts nothing else.
 
 mod pace;
 mod pen;
@@ -35,10 +35,10 @@ use table::{Claim, Claimed, Home, Registered};
 pub use session::{NewUpload, SessionInfo, UploadId, UploadIdError};
 pub use writer::Writer;
 
-/// Bytes that were hashed, compared with the digest asked for, and synced; not yet under their name.
+/// Bytes that were hashed, verified against the expected digest and synced, but not yet committed.
 ///
-/// Whoever holds it owns the files. Dropped, it leaves the session it came from as it was before its last request;
-/// without a session it leaves nothing.
+/// It owns the files. Dropping it returns its session to the state before the last request, or removes the files if it
+/// has no session.
 #[derive(Debug)]
 pub struct StagedBlob {
     path: PathBuf,
@@ -56,7 +56,7 @@ impl StagedBlob {
         &self.digest
     }
 
-    /// Their number.
+    /// The size in bytes.
     #[must_use]
     pub const fn size(&self) -> u64 {
         self.size
@@ -68,7 +68,7 @@ impl StagedBlob {
         self.root
     }
 
-    /// Where the bytes are.
+    /// The path of the staged file.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -79,25 +79,22 @@ impl StagedBlob {
     }
 
     /// Opens the bytes for reading.
-    ///
-    /// # Errors
-    /// What the disk says.
     pub fn open(&self) -> io::Result<Arc<dyn File>> {
         self.claim.home.fs.open(&self.path, Access::Read)
     }
 
-    /// The files have got their names: the session is over. Blocks on the disk.
+    /// Ends the session after its files were renamed. Blocks on the disk.
     pub(crate) fn taken(self) {
         self.claim.forget();
     }
 
-    /// The session is over and its files are not needed. Blocks on the disk.
+    /// Ends the session and removes its files. Blocks on the disk.
     pub(crate) fn discard(self) {
         self.claim.discard();
     }
 }
 
-/// Why bytes could not be taken in.
+/// An error in staging an upload.
 #[derive(Debug, thiserror::Error)]
 pub enum StagingError {
     /// No such session, or it expired.
@@ -109,27 +106,28 @@ pub enum StagingError {
     /// As many sessions as the limits allow are open.
     #[error("too many upload sessions are open ({limit}): finish or cancel some")]
     TooMany {
-        /// The limit met.
+        /// The limit that was reached.
         limit: u64,
     },
     /// More bytes than one blob may have.
     #[error("a blob may have at most {limit} bytes here")]
     TooLarge {
-        /// The limit met.
+        /// The limit that was exceeded.
         limit: u64,
     },
-    /// The bytes hash to another digest than the client named. The session stays: name the right digest, or cancel.
+    /// The bytes don't match the digest that the client gave. The session stays, so the client can give the right
+    /// digest or cancel.
     #[error("the bytes received have the digest {actual}, not {expected}")]
     DigestMismatch {
-        /// What the client named.
+        /// The digest that the client gave.
         expected: Digest,
-        /// What the bytes have.
+        /// The computed digest.
         actual: Digest,
     },
     /// The disk is full, or past the mark at which uploads are refused. Other uploads are not affected.
     #[error("there is no room for uploads: {0}")]
     Full(String),
-    /// The store takes no writes.
+    /// The store is read-only.
     #[error("the store is read-only: {0}")]
     ReadOnly(String),
     /// The disk failed in another way; this upload only.
@@ -138,7 +136,7 @@ pub enum StagingError {
 }
 
 impl StagingError {
-    /// What a failed write means for its upload.
+    /// Maps a write error to an upload error.
     fn disk(error: io::Error) -> Self {
         match error.kind() {
             kind if is_full(kind) => Self::Full(error.to_string()),
@@ -147,7 +145,7 @@ impl StagingError {
     }
 }
 
-/// Whether a write failed for want of room.
+/// Whether a write failed for lack of space.
 pub(crate) const fn is_full(kind: io::ErrorKind) -> bool {
     matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge)
 }
@@ -165,30 +163,30 @@ pub struct UploadLimits {
     pub max_blob: u64,
     /// Sessions, all together.
     pub sessions: u64,
-    /// Sessions of one principal. At this limit a new one takes the place of the longest forgotten empty one.
+    /// Sessions of one principal. At this limit a new one evicts the longest abandoned empty one.
     pub per_principal: u64,
-    /// A session is given up when nothing happens for so long.
+    /// The idle timeout of a session.
     pub idle: Duration,
-    /// And this long after it began, whatever happens.
+    /// The maximum age of a session.
     pub age: Duration,
 }
 
-/// What [`Uploads::recover`] needs.
+/// The parameters of [`Uploads::recover`].
 #[derive(Debug)]
 pub struct OpenUploads {
     /// The local disk.
     pub fs: Arc<dyn FileSystem>,
     /// The directory for sessions, on the file system of the blobs.
     pub dir: PathBuf,
-    /// Time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Where session ids come from.
+    /// The source of session ids.
     pub entropy: Arc<dyn Entropy>,
     /// Owner of the blocking work.
     pub scope: TaskScope,
     /// Whether the store may be written to.
     pub health: Health,
-    /// The gate that closes when the disk fills.
+    /// Disk space admission.
     pub room: Room,
     /// Bounds.
     pub limits: UploadLimits,
@@ -199,21 +197,18 @@ pub struct OpenUploads {
 pub struct Uploads(Arc<Home>);
 
 impl Uploads {
-    /// Takes up the sessions an earlier process left, and removes files no session needs. Blocks on the disk.
-    ///
-    /// # Errors
-    /// What the disk says.
+    /// Recovers the sessions of an earlier process, and removes files that no session needs. Blocks on the disk.
     pub fn recover(open: OpenUploads) -> io::Result<Self> {
         Ok(Self(Arc::new(Home::open(open)?)))
     }
 
-    /// Number of open sessions, those of one request included.
+    /// The number of open sessions, including single-request ones.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.0.count()
     }
 
-    /// Whether there is room to go on: asked again before bytes leave their session.
+    /// Checks that there is space to continue. Called again before bytes leave their session.
     ///
     /// # Errors
     /// [`StagingError::Full`], [`StagingError::ReadOnly`].
@@ -221,8 +216,7 @@ impl Uploads {
         self.0.check_room()
     }
 
-    /// Begins a session; its sidecar is written when this returns, and the files of one that was given up for it are
-    /// gone.
+    /// Begins a session. On return its sidecar is written, and the files of any session evicted for it are gone.
     ///
     /// # Errors
     /// [`StagingError::TooMany`], [`StagingError::Full`], [`StagingError::ReadOnly`], [`StagingError::Io`].
@@ -265,13 +259,13 @@ impl Uploads {
         Ok(Writer::new(claim, record))
     }
 
-    /// Goes on with the session of this principal that has come furthest, or begins one.
+    /// Resumes this principal's most advanced session, or begins one.
     ///
     /// # Errors
     /// As [`Uploads::begin`].
     pub async fn take_up(&self, begin: NewUpload) -> Result<Writer, StagingError> {
         while let Some(id) = self.0.furthest(&begin.principal) {
-            // Taken or given up meanwhile: the next one, or a new one.
+            // If it was claimed or removed meanwhile, try the next one, or begin a new one.
             if let Ok(writer) = self.open(&id).await {
                 return Ok(writer);
             }
@@ -280,7 +274,7 @@ impl Uploads {
         self.open(&id).await
     }
 
-    /// How far a session has come.
+    /// Returns a session's progress.
     ///
     /// # Errors
     /// [`StagingError::Unknown`].
@@ -289,7 +283,7 @@ impl Uploads {
         self.0.info(id)
     }
 
-    /// Opens a session for writing. When its last writer was dropped in the middle, waits until that one has let go.
+    /// Opens a session for writing. If its last writer was dropped mid-write, waits until that releases it.
     ///
     /// # Errors
     /// [`StagingError::Unknown`]; [`StagingError::Busy`] while another writer has it.
@@ -301,7 +295,7 @@ impl Uploads {
     async fn claim(&self, id: &UploadId, expired: bool) -> Result<(Claim, Arc<record::Record>), StagingError> {
         loop {
             let mut released = std::pin::pin!(self.0.released.notified());
-            // Before the look, so that what ends after it is not missed.
+            // Register before the check, so that a later release is not missed.
             released.as_mut().enable();
             match self.0.claim(id, expired)? {
                 Claimed::Here(claim, record) => return Ok((claim, record)),
@@ -319,7 +313,7 @@ impl Uploads {
         self.discard("cancel upload", claim).await
     }
 
-    /// Gives a session up if there is nothing in it to go on from.
+    /// Cancels a session if it is empty.
     ///
     /// # Errors
     /// Those of [`Uploads::open`].
@@ -355,10 +349,10 @@ impl Uploads {
         self.0.blocking("stage", work).await
     }
 
-    /// Gives up sessions that expired; returns how many.
+    /// Removes expired sessions and returns their number.
     ///
     /// # Errors
-    /// [`StagingError::Io`] when the work was lost.
+    /// [`StagingError::Io`] when the task was lost.
     pub async fn expire(&self) -> Result<u64, StagingError> {
         let mut given_up = 0;
         for id in self.0.expired() {

@@ -1,18 +1,19 @@
-//! How far an upload may run ahead of the disk.
+//! Limits how far an upload may run ahead of the disk.
 //!
-//! A client waits for its 201 while the rest of its blob is synced, containerd for 30 seconds. Memory takes gigabytes that an
-//! SD card needs minutes for. So an upload is synced on the way, as often as keeps each sync at a few seconds.
+//! A client waits for its 201 while the rest of its blob is synced; containerd waits 30 seconds. Memory can buffer
+//! gigabytes that take an SD card minutes to write. So an upload is synced periodically, often enough to keep each sync
+//! at a few seconds.
 
 use std::time::Duration;
 
-/// What one sync should take at most.
+/// The target maximum duration of one sync.
 const SYNC_TIME: Duration = Duration::from_secs(3);
 /// Bytes between two syncs: before the disk's speed is known, at least, and at most.
 const FIRST: u64 = 16 << 20;
 const LEAST: u64 = 4 << 20;
 const MOST: u64 = 256 << 20;
 
-/// When an upload is synced next.
+/// The sync schedule of an upload.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SyncPace {
     synced: u64,
@@ -20,8 +21,8 @@ pub(super) struct SyncPace {
 }
 
 impl SyncPace {
-    /// For a request that goes on at `offset`. Counted from a multiple of the first step, so that an upload in many small
-    /// requests is synced too.
+    /// Creates the schedule for a request that resumes at `offset`. It counts from a multiple of the first step, so
+    /// that an upload in many small requests is synced too.
     pub(super) const fn from(offset: u64) -> Self {
         Self { synced: offset - offset % FIRST, step: FIRST }
     }
@@ -30,7 +31,7 @@ impl SyncPace {
         offset >= self.synced + self.step
     }
 
-    /// Everything up to `offset` is synced, and that `took` so long.
+    /// Records a sync up to `offset` that lasted `took`.
     pub(super) fn synced(&mut self, offset: u64, took: Duration) {
         let fitting = u128::from(offset - self.synced) * SYNC_TIME.as_micros() / took.as_micros().max(1);
         // It grows in steps: the first megabytes may only have reached the card's cache.

@@ -1,7 +1,7 @@
 //! The blocking half of a writer: each batch is hashed, added to the tree and written.
 //!
-//! A [`Pen`] runs on the blocking pool only, a batch at a time, and holds no thread in between. A crash loses what the
-//! last sidecar does not say.
+//! A [`Pen`] runs on the blocking pool only, a batch at a time, and holds no thread in between. A crash loses
+//! everything after the last sidecar.
 
 use std::io;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use super::session::SessionInfo;
 use super::table::Claim;
 use super::{StagedBlob, StagingError};
 
-/// Bytes between two hints to write back. Each also asks whether there is still room.
+/// Bytes between two writeback hints. Each also checks for free space.
 const WRITEBACK: u64 = 8 << 20;
 
-/// Bytes of tree kept before they are written: of 16 MiB of content.
+/// Bytes of tree buffered before they are written, which cover 16 MiB of content.
 const NODES: usize = 16 * 1024;
 
 /// Bytes read or written at a time. They stay in the processor's cache meanwhile.
@@ -32,7 +32,7 @@ const LONG: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct Pen {
     claim: Claim,
-    /// As the session was found, and as its sidecar says now.
+    /// The session's state when it was opened, and in its current sidecar.
     opened: Arc<Record>,
     saved: Arc<Record>,
     data: Arc<dyn File>,
@@ -44,12 +44,12 @@ pub(super) struct Pen {
     offset: u64,
     hinted: u64,
     pace: SyncPace,
-    /// Whether others read along. The tree is then written with the bytes.
+    /// Whether others read the file concurrently. The tree is then written with the bytes.
     is_shared: bool,
 }
 
 impl Pen {
-    /// Opens the session's file at its checkpoint; what lies behind that is cut off.
+    /// Opens the session's file and truncates it to its checkpoint.
     pub(super) fn open(mut claim: Claim, record: Arc<Record>) -> Result<Self, StagingError> {
         claim.home.check_health()?;
         claim.touch();
@@ -89,7 +89,8 @@ impl Pen {
         }
     }
 
-    /// Takes the saved states up. The tree's is of the last boundary between groups: the rest is read again.
+    /// Restores the saved hash and tree states. The tree's state is from the last group boundary, so the rest is
+    /// reread.
     fn restore(&mut self) -> Result<(), StagingError> {
         let end = self.saved.info.offset;
         if end == 0 {
@@ -109,8 +110,8 @@ impl Pen {
         Ok(())
     }
 
-    /// Takes over a session of an earlier process: its bytes are copied into a file of our own and hashed on the way.
-    /// When they are not those the sidecar speaks of, the session is over.
+    /// Takes over a session of an earlier process, by copying its bytes into a new file and hashing them. If they don't
+    /// match the sidecar, the session ends.
     fn take_over(claim: Claim, record: Arc<Record>) -> Result<Self, StagingError> {
         let home = Arc::clone(&claim.home);
         let id = &record.info.id;
@@ -135,7 +136,7 @@ impl Pen {
         }
         home.fs.rename(&copy, &path).map_err(StagingError::disk)?;
         pen.claim.writes_to(&pen.data);
-        // The next writer takes the tree up where the sidecar says it was: its nodes are to be in the file by then.
+        // The next writer resumes the tree at the sidecar's position, so its nodes must be in the file by then.
         pen.write_nodes()?;
         let ours = Arc::new(Record { origin: Origin::Ours, ..(*record).clone() });
         pen.claim.update(Arc::clone(&ours));
@@ -143,7 +144,7 @@ impl Pen {
         Ok(pen)
     }
 
-    /// The file the bytes are in, for others to read along.
+    /// Returns the data file, for concurrent readers.
     pub(super) fn share(&mut self) -> Arc<dyn File> {
         self.is_shared = true;
         Arc::clone(&self.data)
@@ -154,7 +155,7 @@ impl Pen {
         self.tree_file.clone()
     }
 
-    /// Takes in the next bytes.
+    /// Appends bytes.
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), StagingError> {
         self.claim.home.check_health()?;
         self.absorb(bytes)?;
@@ -270,7 +271,7 @@ impl Pen {
         Ok(StagedBlob { path, tree, digest: actual, size: self.offset, root, claim: self.claim })
     }
 
-    /// The digest of everything taken in. Another algorithm than the running one costs a second pass.
+    /// Returns the digest of all bytes written. An algorithm other than the running one costs a second pass.
     pub(super) fn digest(&self, algorithm: Algorithm) -> Result<Digest, StagingError> {
         if algorithm == self.hash.algorithm() {
             return Ok(self.hash.clone().finish());
@@ -283,8 +284,7 @@ impl Pen {
         Ok(hash.finish())
     }
 
-    /// A request that failed changed nothing: a client that sends it again with the right digest must not find its
-    /// bytes twice.
+    /// Undoes a failed request, so that a retry with the right digest does not append its bytes twice.
     fn roll_back(&mut self) -> Result<(), StagingError> {
         if self.claim.is_once() || self.saved.info.offset == self.opened.info.offset {
             return Ok(());
@@ -306,7 +306,7 @@ impl Pen {
     fn sync_failed(self, error: io::Error) -> StagingError {
         let error = StagingError::disk(error);
         if matches!(error, StagingError::Full(_)) {
-            // Blocks were to be found only now, and there are none: this file's problem alone. But never sync it again.
+            // Delayed allocation found no space. That affects only this file, but it must never be synced again.
             self.claim.discard();
             return error;
         }

@@ -1,7 +1,7 @@
-//! What is known of a session, and its sidecar file.
+//! A session's state and its sidecar file.
 //!
-//! The sidecar is written by the session's one writer and never synced: it is for kill -9. It holds one or two records, of which
-//! the last whole one counts. Each ends in its BLAKE3 hash, so half a record is none.
+//! The session's one writer writes the sidecar and never syncs it, since it only has to survive kill -9. It holds one
+//! or two records, and the last complete one counts. Each ends in its BLAKE3 hash, so a partial record is ignored.
 
 use std::sync::Arc;
 
@@ -11,16 +11,16 @@ use serde::{Deserialize, Serialize};
 
 use super::session::{NewUpload, SessionInfo, UploadId};
 
-/// Format of the sidecar. Another one is a session of another version of this program: given up.
+/// The sidecar format. A session in another format is discarded.
 const FORMAT: u8 = 1;
 
-/// What happened to the session's file so far.
+/// The origin of the session's file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     /// This process made it, or will.
     Ours,
-    /// An earlier process made it. Its bytes may be lost in part (a power cut), and its name may be a second name of a
-    /// blob committed just before the crash: it is read and hashed again, and never written to.
+    /// An earlier process created it. A power cut may have lost part of it, and it may be a hard link to a blob
+    /// committed just before the crash. It is reread and rehashed, and never written to.
     Earlier,
 }
 
@@ -50,7 +50,7 @@ struct Sidecar {
 }
 
 impl Sidecar {
-    /// The whole record with which `bytes` begin, and what follows it.
+    /// Parses the complete record at the start of `bytes`, and returns it with the rest.
     fn take(bytes: &[u8]) -> Option<(Self, &[u8])> {
         let (sidecar, sealed) = postcard::take_from_bytes::<Self>(bytes).ok()?;
         let (seal, rest) = sealed.split_first_chunk::<32>()?;
@@ -60,7 +60,7 @@ impl Sidecar {
 }
 
 impl Record {
-    /// A session of no bytes.
+    /// Creates an empty session.
     pub(super) fn new(id: UploadId, begin: NewUpload, created: Timestamp, expires: Timestamp) -> Self {
         let NewUpload { principal, repository, algorithm } = begin;
         let info = SessionInfo { id, principal, repository, offset: 0, created, expires };
@@ -86,7 +86,7 @@ impl Record {
         Ok(bytes)
     }
 
-    /// Reads a sidecar an earlier process wrote; `None` when it is not one, whole and of this format.
+    /// Decodes a sidecar that an earlier process wrote. Returns `None` unless it is complete and in this format.
     pub(super) fn decode(id: UploadId, bytes: &[u8]) -> Option<Self> {
         let (first, rest) = Sidecar::take(bytes)?;
         let sidecar = Sidecar::take(rest).map_or(first, |(second, _)| second);

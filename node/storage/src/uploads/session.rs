@@ -1,4 +1,4 @@
-//! An upload session: its id, whose it is, how far it has come.
+//! An upload session's id, owner and progress.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,8 +7,8 @@ use std::sync::Arc;
 use protocol::seam::Entropy;
 use protocol::{Algorithm, RepositoryName, Timestamp};
 
-/// The name of a session: 128 random bits as 32 lower-case hexadecimal characters. Nobody guesses one, and it is
-/// checked to be one before it becomes part of a path.
+/// A session id: 128 random bits as 32 lower-case hexadecimal characters. It is unguessable, and is validated before it
+/// becomes part of a path.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UploadId(Arc<str>);
 
@@ -54,7 +54,7 @@ impl fmt::Debug for UploadId {
     }
 }
 
-/// Who begins a session, and for what.
+/// The parameters of a new session.
 #[derive(Clone, Debug)]
 pub struct NewUpload {
     /// The principal; the session is bound to it.
@@ -70,14 +70,14 @@ pub struct NewUpload {
 pub struct SessionInfo {
     /// Its id.
     pub id: UploadId,
-    /// Who may go on with it.
+    /// The principal that may continue it.
     pub principal: Arc<str>,
-    /// Where the blob is to go.
+    /// The target repository.
     pub repository: RepositoryName,
-    /// Bytes taken in: the offset of the next one.
+    /// Bytes received, which is the offset of the next one.
     pub offset: u64,
-    /// When it began.
+    /// The start time.
     pub created: Timestamp,
-    /// When it is given up if nothing happens.
+    /// The time at which it expires if it stays idle.
     pub expires: Timestamp,
 }

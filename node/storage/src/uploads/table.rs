@@ -1,11 +1,12 @@
-//! Which sessions there are and who writes to each: the state all of this room shares.
+//! The table of sessions and their writers, shared by all uploads.
 //!
-//! The table is in memory; sidecars are its copy on disk, read once, at start. A crash loses what the last sidecar of
-//! a session does not say. A sidecar is written at the end of each request of a session, and every 64 MiB by default within a `PATCH`
-//! without `Content-Range`. Other requests are lost whole, since their clients repeat them from the start.
+//! The table is in memory; sidecars are its copy on disk, read once, at start. A crash loses everything after a
+//! session's last sidecar. A sidecar is written at the end of each request of a session, and every 64 MiB by default
+//! within a `PATCH` without `Content-Range`. Other requests are lost whole, since their clients repeat them from the
+//! start.
 //!
-//! A [`Claim`] is the exclusive right to one session, and the duty to leave its files as they should be. It travels
-//! with whoever writes: `Writer` → `Pen` → `StagedBlob`.
+//! A [`Claim`] is the exclusive right to one session, and is responsible for cleaning up its files. It moves with the
+//! writer: `Writer` → `Pen` → `StagedBlob`.
 
 use std::collections::HashMap;
 use std::io;
@@ -27,14 +28,14 @@ use ground::workers::TaskScope;
 /// Longest sidecar read: names, two hash states and a tree of 2^40 groups fit ten times.
 const SIDECAR_MAX: u64 = 64 * 1024;
 
-/// Bytes of one request between two sidecars, unless it says otherwise.
+/// The default number of bytes between two checkpoints within a request.
 const CHECKPOINT: u64 = 64 << 20;
 
-/// A session without a byte that nobody had for so long may be given up for a new one of the same principal. Longer
-/// than any client waits between POST and its first byte, short enough that clients that hang up lock nobody out.
+/// The idle time after which an empty session may be evicted for a new one of the same principal. Longer than any
+/// client waits between POST and its first byte, and short enough that disconnected clients lock nobody out.
 const FORGOTTEN: Duration = Duration::from_secs(5 * 60);
 
-/// What all uploads of a node share.
+/// The state shared by all uploads of a node.
 #[derive(Debug)]
 pub(super) struct Home {
     pub(super) fs: Arc<dyn FileSystem>,
@@ -46,9 +47,9 @@ pub(super) struct Home {
     pub(super) room: Room,
     pub(super) limits: UploadLimits,
     table: Mutex<Table>,
-    /// Told whenever a claim ends.
+    /// Notified whenever a claim ends.
     pub(super) released: Notify,
-    /// The places of uploads that write in long batches.
+    /// The slots for uploads that write in long batches.
     pub(super) long_batches: Arc<tokio::sync::Semaphore>,
 }
 
@@ -56,7 +57,7 @@ pub(super) struct Home {
 struct Table {
     sessions: HashMap<UploadId, Entry>,
     by_principal: HashMap<Arc<str>, u64>,
-    /// How many are downloads of the node: they have a limit of their own, or upstreams that fail would shut clients out.
+    /// The number of the node's own downloads. They have a separate limit, or failing upstreams would lock clients out.
     downloads: u64,
     turns: u64,
 }
@@ -66,14 +67,14 @@ struct Entry {
     record: Arc<Record>,
     once: bool,
     in_use: Option<InUse>,
-    /// When it was last let go, by the monotonic clock: a wall clock that is set must not make it look forgotten.
+    /// The time of its last release. Monotonic, so that a wall clock change does not make it look abandoned.
     rests_since: Duration,
 }
 
 #[derive(Debug)]
 struct InUse {
     turn: u64,
-    /// Its writer was dropped; what it began on the disk is ending.
+    /// Its writer was dropped, and its disk work is finishing.
     draining: bool,
 }
 
@@ -82,22 +83,22 @@ struct InUse {
 pub(super) struct Registered {
     pub(super) claim: Claim,
     pub(super) record: Arc<Record>,
-    /// The forgotten session that made place for it: out of the table, its files still to be discarded. Merely dropped,
-    /// it leaves them to the next start, as a crash does.
+    /// The session evicted for it: removed from the table, with its files still to be discarded. If it is only dropped,
+    /// the next start removes them, as after a crash.
     pub(super) given_up: Option<Claim>,
 }
 
-/// What came of asking for a session.
+/// The outcome of claiming a session.
 #[derive(Debug)]
 pub(super) enum Claimed {
     Here(Claim, Arc<Record>),
-    /// Wait for [`Home::released`] and ask again.
+    /// Wait for [`Home::released`] and retry.
     Draining,
 }
 
 impl Table {
-    /// Takes out the longest resting session of the project with the most, if that leaves it no fewer than `project` then has.
-    /// Robots are cheap, so the limit of a principal alone would let one project keep all others from pushing.
+    /// Evicts the longest idle session of the project with the most sessions, if that leaves it no fewer than `project`
+    /// then has. Robots are cheap, so with only a per-principal limit one project could keep all others from pushing.
     fn take_from_fullest(&mut self, project: &str) -> Option<Arc<Record>> {
         let pushes = || self.sessions.values().filter(|entry| !is_download(&entry.record.info.principal));
         let mut counts: HashMap<&str, u64> = HashMap::new();
@@ -117,8 +118,8 @@ impl Table {
         self.sessions.insert(entry.record.info.id.clone(), entry);
     }
 
-    /// Takes out the principal's longest forgotten session, if there is one. Looks at every session, so it is for a
-    /// principal at its limit only.
+    /// Evicts the principal's longest abandoned session, if any. Scans all sessions, so call it only for a principal at
+    /// its limit.
     fn take_forgotten(&mut self, principal: &str, now: Duration) -> Option<Arc<Record>> {
         let forgotten = self.sessions.iter().filter(|(_, entry)| {
             &*entry.record.info.principal == principal
@@ -131,7 +132,7 @@ impl Table {
         self.remove(&id).map(|entry| entry.record)
     }
 
-    /// Takes out the download that rests longest: whatever came of it can be had again.
+    /// Evicts the longest idle download, whose bytes can be fetched again.
     fn take_download(&mut self) -> Option<Arc<Record>> {
         let resting = self
             .sessions
@@ -161,13 +162,13 @@ impl Table {
     }
 }
 
-/// Whether a session is of the node itself, which fetches: NUL stands in nobody's name.
+/// Whether a session is the node's own download. No account name contains NUL.
 fn is_download(principal: &str) -> bool {
     principal.starts_with('\0')
 }
 
 impl Home {
-    /// Takes up the sessions an earlier process left, and removes what is left of other uploads.
+    /// Recovers the sessions of an earlier process, and removes leftovers of other uploads.
     pub(super) fn open(open: OpenUploads) -> io::Result<Self> {
         let OpenUploads { fs, dir, clock, entropy, scope, health, room, limits } = open;
         fs.create_dir_all(&dir)?;
@@ -207,7 +208,7 @@ impl Home {
         Ok(())
     }
 
-    /// Whether a file is of a session that goes on. A file that is no upload's at all is left alone.
+    /// Whether to keep a file: it belongs to a recovered session, or is not an upload file at all.
     fn belongs(&self, name: &str) -> bool {
         let (stem, kind) = name.split_once('.').unwrap_or((name, ""));
         let Ok(id) = stem.parse::<UploadId>() else { return true };
@@ -215,9 +216,9 @@ impl Home {
         let Some(entry) = table.sessions.get(&id) else { return false };
         match kind {
             "session" => true,
-            // At offset 0 there is nothing in it worth keeping, and the name may be a second one of a blob.
+            // At offset 0 it has nothing worth keeping, and it may be a hard link to a blob.
             "" => entry.record.info.offset > 0,
-            // The tree is made again from the bytes.
+            // The tree is rebuilt from the bytes.
             _ => false,
         }
     }
@@ -227,7 +228,7 @@ impl Home {
         let file = self.fs.open(&self.dir.join(name), Access::Read).ok()?;
         let len = file.len().ok().filter(|len| *len <= SIDECAR_MAX)?;
         let mut bytes = vec![0; usize::try_from(len).ok()?];
-        // Cut short meanwhile, it is no whole sidecar: its seal tells.
+        // If it was truncated meanwhile, its hash check fails.
         file.read_full_at(&mut bytes, 0).ok()?;
         let mut record = Record::decode(id, &bytes)?;
         if record.info.offset == 0 {
@@ -241,8 +242,8 @@ impl Home {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs blocking work. What comes of it is dropped before the scope counts the work as done, also when nobody waits
-    /// any more: claims are given back by then.
+    /// Runs blocking work. If the caller is gone, the result is dropped before the scope counts the work as done, so
+    /// claims are released by then.
     pub(super) async fn blocking<T: Send + 'static>(
         &self,
         name: &'static str,
@@ -278,13 +279,13 @@ impl Home {
         self.room.admit().map_err(StagingError::Full)
     }
 
-    /// When a session begun at `created` is given up, if nothing happens to it from now on.
+    /// Returns the expiry of a session created at `created`, if it stays idle from now on.
     pub(super) fn expiry(&self, created: Timestamp) -> Timestamp {
         self.clock.now().plus(self.limits.idle).min(created.plus(self.limits.age))
     }
 
-    /// Registers a new session, claimed by the caller. A principal at its limit gets in for the longest forgotten of
-    /// its own: clients that hang up after POST would else lock it out until those expire.
+    /// Registers a new session, claimed by the caller. A principal at its limit evicts its longest abandoned session;
+    /// otherwise clients that disconnect after POST would lock it out until those expire.
     pub(super) fn register(self: &Arc<Self>, begin: NewUpload, once: bool) -> Result<Registered, StagingError> {
         self.check_room()?;
         let created = self.clock.now();
@@ -315,9 +316,9 @@ impl Home {
         Ok(Registered { claim, record, given_up })
     }
 
-    /// A claim on files that are no session: nothing finds them, and they go when it is dropped.
+    /// Claims files outside any session. They can't be looked up, and are removed when the claim is dropped.
     pub(super) fn loose(self: &Arc<Self>, algorithm: Algorithm) -> Result<(Claim, Arc<Record>), StagingError> {
-        // Nobody ever sees whose it is and where it goes.
+        // The principal and repository are never read.
         let repository = "staged".parse().map_err(io::Error::other)?;
         let begin = NewUpload { principal: "".into(), repository, algorithm };
         let now = self.clock.now();
@@ -349,7 +350,7 @@ impl Home {
         Ok(Claimed::Here(claim, Arc::clone(&entry.record)))
     }
 
-    /// The session of a principal that has come furthest and that nobody writes to.
+    /// Returns a principal's most advanced session without a writer.
     pub(super) fn furthest(&self, principal: &str) -> Option<UploadId> {
         let now = self.clock.now();
         let table = self.table();
@@ -359,7 +360,7 @@ impl Home {
         own.max_by_key(|(_, entry)| entry.record.info.offset).map(|(id, _)| id.clone())
     }
 
-    /// Sessions that are over and that nobody writes to.
+    /// Returns the expired sessions without a writer.
     pub(super) fn expired(&self) -> Vec<UploadId> {
         let now = self.clock.now();
         let table = self.table();
@@ -370,8 +371,9 @@ impl Home {
         self.table().sessions.len() as u64
     }
 
-    /// Writes a session's sidecar, which says `before` now. The first checkpoint is appended, since most uploads have no
-    /// other, and ext4 sends a file that replaces another to the disk. Later ones are written beside it and renamed over it.
+    /// Writes a session's sidecar, which currently holds `before`. The first checkpoint is appended, since most uploads
+    /// have no other, and ext4 flushes a file that replaces another. Later ones are written beside it and renamed over
+    /// it.
     pub(super) fn write_sidecar(&self, record: &Record, before: Option<&Record>) -> Result<(), StagingError> {
         let bytes = record.encode().map_err(io::Error::other)?;
         let path = self.path(&record.info.id, "session");
@@ -381,7 +383,7 @@ impl Home {
         };
         if before.info.offset == 0 {
             let end = before.encode().map_err(io::Error::other)?.len() as u64;
-            // Nothing may follow half a record.
+            // Never append after a partial record.
             if let Some(file) = self.fs.open(&path, Access::Write).ok().filter(|file| file.len().ok() == Some(end)) {
                 return file.write_all_at(&bytes, end).map_err(StagingError::disk);
             }
@@ -396,7 +398,7 @@ impl Home {
     fn remove(&self, path: PathBuf) {
         match self.fs.remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                // The next start removes what no sidecar speaks for.
+                // The next start removes files without a sidecar.
                 tracing::warn!(path = %path.display(), %error, "could not remove a file of an upload");
             }
             _ => {}
@@ -410,21 +412,21 @@ impl Entry {
     }
 }
 
-/// The exclusive right to a session. Dropped, it leaves the session as its last checkpoint says; of a session that
-/// lives for one request it leaves nothing.
+/// The exclusive right to a session. Dropping it returns the session to its last checkpoint, or removes a
+/// single-request session.
 #[derive(Debug)]
 pub(super) struct Claim {
     pub(super) home: Arc<Home>,
     id: UploadId,
     turn: u64,
     once: bool,
-    /// Whether the request at hand counts whole or not at all.
+    /// Whether the current request is all-or-nothing.
     whole: bool,
     /// Bytes of one request between two sidecars.
     every: u64,
-    /// Whether files may exist that go when a session of one request goes.
+    /// Whether files may exist that must be removed with a single-request session.
     touched: bool,
-    /// The file being written: what a request that breaks off wrote behind the checkpoint is of no use to anybody.
+    /// The file being written, so that an interrupted request's bytes after the checkpoint can be truncated.
     written: Option<Arc<dyn File>>,
     settled: bool,
 }
@@ -452,12 +454,12 @@ impl Claim {
         self.once
     }
 
-    /// Whether a request that breaks off may leave what came of it so far.
+    /// Whether an interrupted request may keep its partial progress.
     pub(super) const fn takes_parts(&self) -> bool {
         !self.whole
     }
 
-    /// From now on a request counts whole or not at all.
+    /// Makes the request all-or-nothing.
     pub(super) const fn take_whole(&mut self) {
         self.whole = true;
     }
@@ -467,27 +469,27 @@ impl Claim {
         self.every
     }
 
-    /// From now on there is a sidecar after each so many bytes.
+    /// Sets the number of bytes between checkpoints.
     pub(super) const fn save_every(&mut self, bytes: u64) {
         self.every = bytes;
     }
 
-    /// From now on there are files.
+    /// Records that files may exist.
     pub(super) const fn touch(&mut self) {
         self.touched = true;
     }
 
-    /// From now on `data` grows. It must be this session's own file, and not a second name of a blob.
+    /// Registers `data` as the file being written. It must be this session's own file, and not a hard link to a blob.
     pub(super) fn writes_to(&mut self, data: &Arc<dyn File>) {
         self.written = Some(Arc::clone(data));
     }
 
-    /// The file is whole and may become a blob: from now on it is not cut.
+    /// Marks the file as complete. It may become a blob, so it is no longer truncated.
     pub(super) fn wrote(&mut self) {
         self.written = None;
     }
 
-    /// Gives back the room that bytes behind the checkpoint take.
+    /// Truncates the file to the checkpoint.
     fn cut(&self) {
         let Some(data) = &self.written else { return };
         let Some(offset) = self.home.table().sessions.get(&self.id).map(|entry| entry.record.info.offset) else {
@@ -500,26 +502,26 @@ impl Claim {
         }
     }
 
-    /// Replaces what is known of the session.
+    /// Replaces the session's state.
     pub(super) fn update(&self, record: Arc<Record>) {
         if let Some(entry) = self.home.table().sessions.get_mut(&self.id) {
             entry.record = record;
         }
     }
 
-    /// The bytes have moved away: the session is over.
+    /// Ends the session after its bytes were moved away.
     pub(super) fn forget(mut self) {
         self.end(false);
     }
 
-    /// The session is over, and so are its bytes.
+    /// Ends the session and removes its bytes.
     pub(super) fn discard(mut self) {
         self.end(true);
     }
 
     fn end(&mut self, remove: bool) {
         if !self.once {
-            // First of all: without its sidecar, the next start removes whatever a crash now leaves.
+            // Remove the sidecar first, so that the next start removes whatever a crash now leaves.
             self.home.remove(self.home.path(&self.id, "session"));
         }
         if remove {
@@ -541,7 +543,7 @@ impl Drop for Claim {
             self.end(self.touched);
             return;
         }
-        // Before it is let go: then another may write.
+        // Truncate before the release, after which another writer may start.
         self.cut();
         let now = self.home.clock.monotonic();
         if let Some(entry) = self.home.table().sessions.get_mut(&self.id) {
@@ -552,7 +554,7 @@ impl Drop for Claim {
     }
 }
 
-/// Tells the table that a writer is gone while what it began on the disk goes on.
+/// Marks a session as draining: its writer is gone, and its disk work is still running.
 pub(super) fn drain(home: &Home, id: &UploadId, turn: u64) {
     let mut table = home.table();
     if let Some(in_use) = table.sessions.get_mut(id).and_then(|entry| entry.in_use.as_mut())

@@ -1,4 +1,4 @@
-//! For tests: a staging area on a real disk that fails when told to.
+//! A test staging area on a real disk with fault injection.
 #![allow(missing_docs, clippy::unwrap_used, clippy::new_without_default, reason = "for tests only")]
 
 use protocol::Algorithm;
@@ -13,7 +13,7 @@ use ground::world::faulty::Faulty;
 use ground::world::scratch::Scratch;
 use ground::world::stepped::Stepped;
 
-/// One node's staging area, and what it stands on.
+/// One node's staging area and its dependencies.
 pub struct Yard {
     pub disk: Faulty,
     pub dir: Scratch,
@@ -72,7 +72,7 @@ impl Yard {
         self.store_within(meta, blobs, RoomLimits { ballast: 0, refuse_uploads_at: 100, keep_free: 0 })
     }
 
-    /// The same on a disk that is full earlier.
+    /// Like `store`, with the given disk space limits.
     pub fn store_within(&self, meta: Arc<dyn MetaStore>, blobs: Arc<dyn BlobStore>, room: RoomLimits) -> Arc<Store> {
         let (fs, clock): (Arc<dyn FileSystem>, Arc<dyn Clock>) =
             (Arc::new(self.disk.clone()), Arc::new(self.clock.clone()));

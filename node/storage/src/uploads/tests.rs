@@ -1,4 +1,4 @@
-//! Uploads on a real disk that fails when told to.
+//! Tests of uploads on a real disk with fault injection.
 
 mod limits;
 
@@ -17,7 +17,7 @@ use ground::world::faulty::Call;
 use protocol::Algorithm;
 
 impl Yard {
-    /// Kill -9 and a new start: nothing of the old process ends in order, the disk stays as it is.
+    /// Simulates kill -9 and a restart: nothing shuts down cleanly, and the disk stays as it is.
     fn restart(&mut self) {
         self.health = Health::new();
         self.uploads = Self::recover(&self.disk, &self.dir, &self.clock, &self.scope, &self.health, self.limits);
@@ -207,7 +207,7 @@ async fn a_request_that_counts_whole_leaves_nothing_when_it_breaks_off() {
     let mut writer = yard.uploads.open(&id).await.unwrap().without_checkpoints();
     writer.append(piece.clone()).await.unwrap();
     drop(writer);
-    // The next one waits until the broken one has let go.
+    // The next writer waits until the interrupted one releases the session.
     let mut writer = yard.uploads.open(&id).await.unwrap().without_checkpoints();
     assert_eq!(writer.info().offset, 6);
     writer.append(piece.clone()).await.unwrap();

@@ -21,25 +21,25 @@ use super::session::SessionInfo;
 use super::table::{Claim, Home, drain};
 use super::{StagedBlob, StagingError};
 
-/// Bytes handed over at a time: whole groups of the tree, so that they are hashed where they lie.
+/// Bytes per batch: whole groups of the tree, so that they are hashed in place.
 const BATCH: usize = 256 * 1024;
 
-/// The same when more than [`CROWD`] sessions are open: memory counts then, and the pool is busy anyway.
+/// The batch size when more than [`CROWD`] sessions are open. Memory matters then, and the pool is busy anyway.
 const SHORT_BATCH: usize = BATCH / 2;
 const CROWD: u64 = 16;
 
-/// The same for a few uploads that come faster than they are written. The pool idles during each hand-over, which a lone
-/// upload feels.
+/// The batch size for a few uploads that arrive faster than they are written. The pool idles during each hand-over,
+/// which slows a lone upload.
 const LONG_BATCH: usize = 2 << 20;
 pub(super) const LONG_WRITERS: usize = 2;
-/// They have had to wait for the pool so often.
+/// The number of waits for the pool after which an upload counts as fast.
 const FAST_AFTER: u32 = 32;
 
 type Batch = Vec<u8>;
 type Burst = Pin<Box<dyn Future<Output = Result<(Box<Pen>, Batch), StagingError>> + Send + Sync>>;
 
-/// The one writer of a session: holds it until dropped, which ends its blocking work with the batch at hand and leaves
-/// the session at its last checkpoint.
+/// The exclusive writer of a session. Dropping it ends its blocking work after the current batch, and leaves the
+/// session at its last checkpoint.
 pub struct Writer {
     home: Arc<Home>,
     turn: u64,
@@ -49,7 +49,8 @@ pub struct Writer {
     spare: Batch,
     /// The length of its batches while it has no long ones.
     full: usize,
-    /// How often a batch was full before the last one was written; `None` where checkpoints need short batches.
+    /// The number of times a batch was full before the previous one was written. `None` if checkpoints need short
+    /// batches.
     waits: Option<u32>,
     long_batches: Option<OwnedSemaphorePermit>,
 }
@@ -91,9 +92,8 @@ impl Writer {
         }
     }
 
-    /// This request counts whole or not at all: broken off, it leaves the session where it was opened, however much
-    /// came. For one that a client sends again as it was, which would else add its bytes twice. To be called before the
-    /// first byte.
+    /// Makes this request all-or-nothing: if interrupted, it leaves the session as it was opened. For requests that a
+    /// client resends whole, whose bytes would otherwise be appended twice. Call it before the first byte.
     #[must_use]
     pub fn without_checkpoints(mut self) -> Self {
         match &mut self.desk {
@@ -103,7 +103,7 @@ impl Writer {
         self
     }
 
-    /// At most so many bytes are lost when the process is killed. To be called before the first byte.
+    /// Limits the loss on a process kill to `bytes`. Call it before the first byte.
     #[must_use]
     pub fn saved_every(mut self, bytes: u64) -> Self {
         self.waits = None;
@@ -114,11 +114,11 @@ impl Writer {
         self
     }
 
-    /// The file the bytes go to, for others to read along up to where [`Writer::flush`] says; it stays readable when the
-    /// session ends. What an earlier process left is checked first.
+    /// Returns the data file for concurrent readers, who may read up to the offset that [`Writer::flush`] returns. It
+    /// stays readable after the session ends. Bytes left by an earlier process are verified first.
     ///
     /// # Errors
-    /// What the disk said; [`StagingError::Unknown`] when that was lost, and with it the session.
+    /// I/O errors; [`StagingError::Unknown`] if those bytes were lost, and with them the session.
     pub async fn share(&mut self) -> Result<Arc<dyn File>, StagingError> {
         self.settle().await?;
         let desk = std::mem::replace(&mut self.desk, Desk::Gone);
@@ -135,10 +135,7 @@ impl Writer {
         if let Desk::Open(pen) = &self.desk { pen.tree_file() } else { None }
     }
 
-    /// Whether everything that was appended is what this digest names. Nothing is durable by that.
-    ///
-    /// # Errors
-    /// What the disk said.
+    /// Whether the appended bytes match `digest`. Makes nothing durable.
     pub async fn agrees(&mut self, digest: &Digest) -> Result<bool, StagingError> {
         self.flush().await?;
         let (desk, digest) = (std::mem::replace(&mut self.desk, Desk::Gone), *digest);
@@ -152,10 +149,7 @@ impl Writer {
         Ok(agrees)
     }
 
-    /// Writes all that was appended, and says up to where the file can be read since.
-    ///
-    /// # Errors
-    /// What the disk said.
+    /// Writes all appended bytes, and returns the offset up to which the file can be read.
     pub async fn flush(&mut self) -> Result<u64, StagingError> {
         if !self.batch.is_empty() {
             self.hand_over().await?;
@@ -164,10 +158,7 @@ impl Writer {
         Ok(self.info.offset)
     }
 
-    /// Makes a checkpoint of all that was appended, and goes on.
-    ///
-    /// # Errors
-    /// What the disk said.
+    /// Checkpoints all appended bytes and keeps the writer open.
     pub async fn save(&mut self) -> Result<(), StagingError> {
         self.flush().await?;
         let desk = std::mem::replace(&mut self.desk, Desk::Gone);
@@ -188,7 +179,7 @@ impl Writer {
     /// Queues the next bytes; waits while the disk is behind.
     ///
     /// # Errors
-    /// [`StagingError::TooLarge`], or what the disk said to earlier bytes.
+    /// [`StagingError::TooLarge`], or an I/O error from earlier bytes.
     pub async fn append(&mut self, mut bytes: Bytes) -> Result<(), StagingError> {
         self.home.check_health()?;
         let limit = self.home.limits.max_blob;
@@ -270,9 +261,6 @@ impl Writer {
     }
 
     /// Ends a PATCH: everything appended is in the file and in the sidecar's hash state. Returns the session.
-    ///
-    /// # Errors
-    /// What the disk said.
     pub async fn checkpoint(self) -> Result<SessionInfo, StagingError> {
         self.end(Pen::checkpoint).await
     }
@@ -280,7 +268,7 @@ impl Writer {
     /// Ends the session: everything appended is hashed, compared with `expected` and synced.
     ///
     /// # Errors
-    /// [`StagingError::DigestMismatch`] (the session stays as it was), or what the disk said.
+    /// [`StagingError::DigestMismatch`] (the session stays as it was), or an I/O error.
     pub async fn finish(self, expected: &Digest) -> Result<StagedBlob, StagingError> {
         let expected = *expected;
         self.end(move |pen| pen.finish(&expected)).await
@@ -302,7 +290,7 @@ impl Writer {
             last(*pen)
         };
         let outcome = self.home.blocking("finish upload", work).await;
-        // The claim has gone with the outcome: it is no longer ours to give back.
+        // The claim moved into the outcome, so this writer must not release it.
         self.turn = 0;
         outcome
     }

@@ -1,4 +1,4 @@
-//! What bounds uploads: how many there may be, how long they may stand, and when nothing is let in.
+//! Tests of upload limits: session counts, expiry and admission.
 
 use super::*;
 
@@ -189,7 +189,7 @@ async fn a_request_given_up_while_it_ends_holds_nobody_up() {
     let mut writer = yard.uploads.open(&id).await.unwrap();
     writer.append(Bytes::copy_from_slice(&bytes)).await.unwrap();
     let mut ending = Box::pin(writer.checkpoint());
-    // Its work is on the blocking pool now, and the one who asked goes away.
+    // Its work is on the blocking pool now, and the caller goes away.
     let _ = ending.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     drop(ending);
     let writer = yard.uploads.open(&id).await.unwrap();
