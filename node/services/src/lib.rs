@@ -1,4 +1,5 @@
-//! What a node does, without its HTTP server and its command line. `docs/architecture.md` gives the order of the rooms.
+//! The services of a node, without its HTTP server and its command line. `docs/architecture.md` gives the order of the
+//! modules.
 
 pub mod auth;
 pub mod directory;

@@ -1,10 +1,10 @@
-//! Where log-ins wait until their password can be hashed: few are hashed at a time, for each takes memory and a core. State:
-//! the turns, and who waits.
+//! The queue of log-ins waiting for password hashing. Few are hashed at a time, because each takes memory and a core.
+//! State: the hashing slots and the waiters.
 //!
-//! The line is bounded. When it is full, whoever has most in it gives a place up: the address with most log-ins there, and
-//! of it the name with most. So neither a flood from one address nor one for one name keeps others out, and people who share
-//! an address are refused only when they themselves fill the line. A password that was right before is never refused.
-//! Addresses take turns: only the first log-in of each waits for a turn, and the others wait behind that one.
+//! The queue is bounded. When it is full, a log-in is dropped from the address with the most waiters, and within that
+//! from the name with the most. So a flood from one address or for one name does not lock others out, and users who
+//! share an address are rejected only when they fill the queue themselves. A previously verified password is never
+//! rejected. Addresses take turns: only the first log-in of each waits for a slot, and the others wait behind it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -13,10 +13,10 @@ use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 use ground::cost::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-/// Log-ins that may wait; on a slow machine the last of them for some seconds.
+/// The most log-ins that may wait. On a slow machine the last one waits some seconds.
 const MOST: usize = 128;
 
-/// Whose log-in it is: of which address, and for which name.
+/// The client address and account name of a log-in.
 pub(super) type Whose = (Option<IpAddr>, Arc<str>);
 
 #[derive(Debug)]
@@ -24,7 +24,7 @@ struct Waiter {
     whose: Whose,
     /// Held by the first log-in of its address.
     first: Arc<Semaphore>,
-    /// Dropped when it has to leave.
+    /// Dropped when the waiter is evicted.
     _stay: oneshot::Sender<()>,
 }
 
@@ -32,22 +32,22 @@ struct Waiter {
 struct Waiting {
     next: u64,
     line: BTreeMap<u64, Waiter>,
-    /// For each address, held by its first log-in with a password that was right before.
+    /// For each address, held by its first log-in with a previously verified password.
     remembered: HashMap<Option<IpAddr>, Weak<Semaphore>>,
 }
 
-/// See the module.
+/// The bounded, fair queue for password hashing.
 #[derive(Debug)]
 pub(super) struct Line {
     turns: Arc<Semaphore>,
     waiting: Mutex<Waiting>,
 }
 
-/// There is no place in the line.
+/// The queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Full;
 
-/// A place in the line, given back when it is dropped.
+/// A position in the queue, released on drop.
 struct Place<'l>(&'l Line, u64);
 
 impl Drop for Place<'_> {
@@ -57,7 +57,7 @@ impl Drop for Place<'_> {
 }
 
 impl Line {
-    /// One in which so many may have their turn at once.
+    /// Creates a queue with `turns` concurrent slots.
     pub(super) fn new(turns: usize) -> Self {
         Self { turns: Arc::new(Semaphore::new(turns.max(1))), waiting: Mutex::default() }
     }
@@ -66,7 +66,7 @@ impl Line {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for a turn, which lasts until it is dropped.
+    /// Waits for a slot, which is held until it is dropped.
     pub(super) async fn turn(&self, whose: Whose) -> Result<OwnedSemaphorePermit, Full> {
         let (place, first, left) = self.enter(whose)?;
         let turn = tokio::select! {
@@ -78,7 +78,7 @@ impl Line {
         turn
     }
 
-    /// The same for one who was let in before with the same password: there is always a place.
+    /// Waits for a slot for a previously verified password. The queue limit does not apply.
     pub(super) async fn sure_turn(&self, address: Option<IpAddr>) -> Result<OwnedSemaphorePermit, Full> {
         let first = {
             let mut waiting = self.waiting();
@@ -114,20 +114,21 @@ impl Line {
         Ok((Place(self, place), first, left))
     }
 
-    /// How many wait.
+    /// The number of waiters.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.waiting().line.len()
     }
 
-    /// A turn that nobody else has, for a test to keep.
+    /// Takes a free slot for a test to hold.
     #[cfg(test)]
     pub(super) fn hold(&self) -> OwnedSemaphorePermit {
         Arc::clone(&self.turns).try_acquire_owned().unwrap()
     }
 }
 
-/// The latest of the name with most log-ins, at the address with most: the newcomer counts, too.
+/// Picks the waiter to evict: the latest for the name with the most log-ins, at the address with the most. The newcomer
+/// counts too.
 fn who_leaves(line: &BTreeMap<u64, Waiter>, (place, newcomer): (u64, &Whose)) -> u64 {
     let all = || line.iter().map(|(place, waiter)| (*place, &waiter.whose)).chain([(place, newcomer)]);
     let (mut of_address, mut of_name) = (HashMap::new(), HashMap::new());
@@ -149,7 +150,7 @@ mod tests {
 
     type Asked<'l> = Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, Full>> + 'l>>;
 
-    /// Has so many wait; gives back those that still do.
+    /// Queues `count` log-ins, and returns those that still wait.
     fn flood<'l>(line: &'l Line, count: usize, whose: impl Fn(usize) -> (u8, String)) -> Vec<Asked<'l>> {
         let ask = |n| {
             let (from, name) = whose(n);

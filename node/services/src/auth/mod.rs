@@ -1,8 +1,8 @@
-//! From credentials to a [`Principal`].
+//! Authentication: turns credentials into a [`Principal`].
 //!
-//! This room answers "who is this", never "may they": that is [`crate::policy`]. A principal exists only as the result
-//! of [`Authenticator::authenticate`]. Disabling an account or changing its password raises its generation, which every
-//! token and cached credential carries, so both end at once.
+//! Authorization is in [`crate::policy`]. A principal exists only as the result of [`Authenticator::authenticate`].
+//! Disabling an account or changing its password raises its generation, which every token and cached credential
+//! carries, so both become invalid at once.
 
 mod backoff;
 mod checked;
@@ -45,12 +45,12 @@ use storage::meta::ActorOrigin;
 /// The name of the built-in administrator.
 pub const ADMIN: &str = "admin";
 
-/// A secret as it came in. Never shown, wiped from no log because it never enters one.
+/// A secret as received from a client. Never displayed or logged.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClientSecret(String);
 
 impl ClientSecret {
-    /// Takes a secret in.
+    /// Wraps a secret.
     #[must_use]
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
@@ -69,10 +69,10 @@ impl fmt::Debug for ClientSecret {
     }
 }
 
-/// What a request brought to say who it is.
+/// The credentials that a request presents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientCredentials {
-    /// Nothing.
+    /// No credentials.
     None,
     /// Name and password.
     Basic {
@@ -85,13 +85,13 @@ pub enum ClientCredentials {
     Bearer(ClientSecret),
     /// A session of a browser.
     Session(ClientSecret),
-    /// The machine's own operator, through the socket in the data directory, which only they can open.
+    /// The machine's operator, connected through the socket in the data directory, which only they can open.
     LocalOperator,
-    /// The word of another site that administers the mesh.
+    /// A principal vouched for by another site that administers the mesh.
     Vouched(VouchedPrincipal),
 }
 
-/// What may be done with a repository.
+/// An action on a repository.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RepositoryAction {
     /// Read manifests and blobs, list tags and referrers.
@@ -113,57 +113,57 @@ impl RepositoryAction {
         }
     }
 
-    /// Reads the word; `None` for any other.
+    /// Parses an action; `None` if it is unknown.
     #[must_use]
     pub fn from_word(word: &str) -> Option<Self> {
         [Self::Pull, Self::Push, Self::Delete].into_iter().find(|a| a.as_str() == word)
     }
 }
 
-/// What a token is limited to.
+/// A scope that a token is limited to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TokenScope {
     /// `repository:NAME:ACTIONS`.
     Repository {
         /// The repository.
         name: RepositoryName,
-        /// The actions; a token never holds one its bearer had no right to when it was made.
+        /// The actions. A token holds only those that its bearer was allowed when it was issued.
         actions: Vec<RepositoryAction>,
     },
     /// `registry:catalog:*`.
     Catalog,
 }
 
-/// What kind of being a principal is. Certificates join here.
+/// The kind of a principal. Certificates would be added here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PrincipalKind {
-    /// Someone who showed nothing.
+    /// A client without credentials.
     Anonymous,
-    /// A person, by id.
+    /// A user, by id.
     User(u32),
-    /// A program's account, by id.
+    /// A robot account, by id.
     Robot(u32),
     /// The machine's own operator, who may do everything.
     Operator,
 }
 
-/// Who did something, and by what they were known: what a permit proves and the audit trail tells.
+/// The identity behind an action and how it was authenticated, as a permit proves it and the audit log records it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Actor {
     /// The name.
     pub name: Arc<str>,
-    /// By what, from where.
+    /// The credential and origin of the request.
     pub via: ActorOrigin,
 }
 
-/// Who is asking. Made only by [`Authenticator::authenticate`].
+/// An authenticated caller. Created only by [`Authenticator::authenticate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Principal {
     kind: PrincipalKind,
     name: Arc<str>,
-    /// `None`: everything the account may; else no more than this.
+    /// The token's scopes, which limit the account's rights. `None`: no limit.
     scopes: Option<Arc<[TokenScope]>>,
-    /// Shown by something other than a token of ours: another try with a token may help.
+    /// Whether the credential is not one of our tokens, so a retry with a token may help.
     interactive: bool,
     via: ActorOrigin,
     /// The generation of the account when its credentials were checked.
@@ -175,7 +175,7 @@ pub struct Principal {
 }
 
 impl Principal {
-    /// Someone who showed nothing.
+    /// The principal of a client without credentials.
     #[must_use]
     pub fn anonymous() -> Self {
         Self {
@@ -190,7 +190,7 @@ impl Principal {
         }
     }
 
-    /// What kind of being.
+    /// The kind of principal.
     #[must_use]
     pub const fn kind(&self) -> PrincipalKind {
         self.kind
@@ -202,51 +202,51 @@ impl Principal {
         &self.name
     }
 
-    /// The principal as one who does something.
+    /// The principal as an actor.
     #[must_use]
     pub fn actor(&self) -> Actor {
         Actor { name: Arc::clone(&self.name), via: self.via }
     }
 
-    /// By what it was known, and from where.
+    /// The credential and origin of the request.
     #[must_use]
     pub const fn via(&self) -> &ActorOrigin {
         &self.via
     }
 
-    /// The same one, from an address.
+    /// Sets the client address.
     #[must_use]
     pub fn from(mut self, address: Option<IpAddr>) -> Self {
         self.via.address = address;
         self
     }
 
-    /// The same one, whose request this site forwarded.
+    /// Sets the site that forwarded the request.
     #[must_use]
     pub fn forwarded_by(mut self, site: Option<&protocol::identity::NodeKey>) -> Self {
         self.via.forwarded_by = site.map(protocol::delete_hold::ForwardingSite::of);
         self
     }
 
-    /// Whether nobody logged in.
+    /// Whether the caller is anonymous.
     #[must_use]
     pub const fn is_anonymous(&self) -> bool {
         matches!(self.kind, PrincipalKind::Anonymous)
     }
 
-    /// Whether the credential shown is the account itself (password, socket), not a token limited to scopes.
+    /// Whether the credential is the account's own (password, socket), not a token limited to scopes.
     #[must_use]
     pub const fn is_interactive(&self) -> bool {
         self.interactive
     }
 
-    /// Whether it shows a token that was issued for a push to this repository.
+    /// Whether the credential is a token issued for a push to this repository.
     #[must_use]
     pub fn has_push_token(&self, repository: &RepositoryName) -> bool {
         self.scopes.is_some() && self.scope_allows(RepositoryAction::Push, repository)
     }
 
-    /// Whether the credential shown leaves room for this action here.
+    /// Whether the credential's scopes allow this action on this repository.
     #[must_use]
     pub fn scope_allows(&self, action: RepositoryAction, repository: &RepositoryName) -> bool {
         self.scopes.as_ref().is_none_or(|scopes| {
@@ -263,33 +263,33 @@ impl Principal {
         self.pass.as_ref().is_some_and(|pass| pass.project == project && pass.repository == *repository)
     }
 
-    /// Whether it shows a scanner's pass.
+    /// Whether the credential is a scanner's pass.
     #[must_use]
     pub const fn is_scanner(&self) -> bool {
         self.pass.is_some()
     }
 
-    /// Whether the credential shown was made with this repository in mind, whatever it may do there.
+    /// Whether the credential's scopes cover this repository, with any actions.
     #[must_use]
     pub fn scope_names(&self, repository: &RepositoryName) -> bool {
         let names = |scope: &TokenScope| matches!(scope, TokenScope::Repository { name, .. } if name == repository);
         self.scopes.as_ref().is_none_or(|scopes| scopes.iter().any(names))
     }
 
-    /// Whether the credential shown leaves room for reading the catalog.
+    /// Whether the credential's scopes allow reading the catalog.
     #[must_use]
     pub fn scope_allows_catalog(&self) -> bool {
         !self.is_limited_to_projects()
             && self.scopes.as_ref().is_none_or(|scopes| scopes.contains(&TokenScope::Catalog))
     }
 
-    /// Whether the credential shown leaves room for administration: tokens and keys for registry clients never do.
+    /// Whether the credential allows administration. Tokens and keys for registry clients never do.
     #[must_use]
     pub fn scope_allows_administration(&self) -> bool {
         self.scopes.is_none() && self.key_access().is_none_or(|access| access >= KeyAccess::Api)
     }
 
-    /// Names the account as it was when its credentials were checked.
+    /// The account's generation when its credentials were checked.
     pub(crate) const fn account_stamp(&self) -> u64 {
         self.generation
     }

@@ -1,7 +1,7 @@
-//! Passwords: argon2id, for people and for the short secrets of robots.
+//! Password hashing with argon2id, for users and for the short secrets of robots.
 //!
-//! Checking one costs 19 MiB and some 30 ms by design, so it happens on the blocking pool, a few at a time, with a
-//! bounded number of waiters; what was verified is remembered by [`super::authenticator`] for a short while.
+//! A check costs 19 MiB and about 30 ms by design, so it runs on the blocking pool, a few at a time, with a bounded
+//! number of waiters. [`super::authenticator`] briefly caches verified credentials.
 
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use base64::Engine;
@@ -12,18 +12,18 @@ use subtle::ConstantTimeEq;
 
 use super::ClientSecret;
 
-/// Longest password looked at: hashing must not be a way to make the node work.
+/// The maximum password length, so that hashing can't be abused to load the node.
 pub(super) const MAX_LEN: usize = 1024;
 
 /// Memory in KiB, passes, lanes: OWASP's first choice for argon2id.
 const COST: (u32, u32, u32) = (19 * 1024, 2, 1);
 
-/// Blocks of 1 KiB that room is asked for at least; only those that are needed are touched. What is larger than 32 MiB
-/// the C library gives back to the system as soon as it is free. When something smaller is freed, it takes that for a
-/// habit and from then on keeps as much for every thread: 20 MiB each, after a few log-ins and for good.
+/// The minimum allocation in blocks of 1 KiB; only the needed blocks are touched. The C library returns allocations
+/// over 32 MiB to the system as soon as they are freed. After a smaller one is freed, it permanently retains that much
+/// for every thread: 20 MiB each, after a few log-ins.
 const ROOM: usize = 33 * 1024;
 
-/// What is kept of a password.
+/// The stored form of a password.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Verifier {
     cost: (u32, u32, u32),
@@ -31,7 +31,7 @@ pub(super) struct Verifier {
     hash: [u8; 32],
 }
 
-/// The parameters of a stored verifier make no sense.
+/// The parameters of a stored verifier are invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the stored password verifier is damaged")]
 pub(super) struct Damaged;
@@ -45,19 +45,19 @@ impl Verifier {
         Ok(Self { cost: COST, salt, hash })
     }
 
-    /// A verifier no password meets, of the same cost: what an unknown name is checked against, so that its answer
-    /// takes as long (CVE-2026-32595).
+    /// A dummy verifier of the same cost that matches no password. Unknown names are checked against it, so that the
+    /// response takes as long (CVE-2026-32595).
     pub(super) fn of_nobody() -> Self {
         Self { cost: COST, salt: [0; 16], hash: [0; 32] }
     }
 
-    /// Whether `password` is the one.
+    /// Whether `password` matches.
     pub(super) fn matches(&self, password: &ClientSecret) -> Result<bool, Damaged> {
         Ok(hash(password, &self.salt, self.cost)?.ct_eq(&self.hash).into())
     }
 }
 
-/// What is kept of a password where a test logs in thousands of times: the same, at the least cost there is.
+/// Returns a stored verifier of the lowest cost, for tests that log in thousands of times.
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "for tests only")]
 pub fn quick_verifier(password: &ClientSecret) -> Vec<u8> {
@@ -79,7 +79,7 @@ fn hash(password: &ClientSecret, salt: &[u8], (memory, passes, lanes): (u32, u32
     Ok(out)
 }
 
-/// A password nobody guesses: 24 characters that are told apart when read aloud.
+/// Generates a random password: 24 characters that are distinct when read aloud.
 pub(super) fn random(entropy: &dyn Entropy) -> ClientSecret {
     const LETTERS: &[u8; 32] = b"abcdefghjkmnpqrstuvwxyzABCDEFGHJ";
     let mut bytes = [0; 24];
@@ -87,46 +87,46 @@ pub(super) fn random(entropy: &dyn Entropy) -> ClientSecret {
     ClientSecret::new(bytes.iter().map(|b| char::from(LETTERS[usize::from(b % 32)])).collect::<String>())
 }
 
-/// A robot's secret: 256 random bits as text, with a letter of each case and a digit for those who look for them.
+/// Generates a robot secret: 256 random bits as text, with a letter of each case and a digit to satisfy password rules.
 pub(super) fn robot_secret(entropy: &dyn Entropy) -> ClientSecret {
     let mut bytes = [0; 32];
     entropy.fill(&mut bytes);
     ClientSecret::new(format!("Pr0{}", URL_SAFE_NO_PAD.encode(bytes)))
 }
 
-/// Characters from which a robot's secret is kept as a plain hash.
+/// The length in characters from which a robot's secret is stored as a plain hash.
 const LONG_SECRET: usize = 32;
 
-/// A robot's record has 32 bytes for its secret. For a short one they hold this many of salt, then the start of the hash.
+/// The salt bytes among the 32 that a robot's record has for a short secret. The rest is the start of the hash.
 const SECRET_SALT: usize = 12;
 
-/// The record has no room for the cost, so this one must never change.
+/// The record does not store the cost, so it must never change.
 const SECRET_COST: (u32, u32, u32) = (19 * 1024, 2, 1);
 
-/// Whether somebody may choose this as a robot's secret: Harbor's rules.
+/// Whether this is a valid robot secret under Harbor's rules.
 #[must_use]
 pub fn may_be_robot_secret(secret: &ClientSecret) -> bool {
     is_long_and_mixed(secret.reveal()) && !is_of_other_form(secret)
 }
 
-/// Whether a log-in would take it for a workload's token or an access key.
+/// Whether a log-in would mistake it for a workload token or an access key.
 fn is_of_other_form(secret: &ClientSecret) -> bool {
     secret.is_jwt() || secret.is_access_key()
 }
 
-/// Whether this could be a robot's secret that is kept and checked as a password is.
+/// Whether this could be a robot secret that is stored and checked like a password.
 pub(super) fn is_short_secret(secret: &ClientSecret) -> bool {
     may_be_robot_secret(secret) && secret.reveal().chars().count() < LONG_SECRET
 }
 
-/// What a robot's record keeps of a short secret.
+/// Returns the stored form of a short robot secret.
 pub(super) fn keep_short_secret(secret: &ClientSecret, entropy: &dyn Entropy) -> Result<[u8; 32], Damaged> {
     let mut kept = [0; 32];
     entropy.fill(&mut kept);
     with_hash(kept, secret)
 }
 
-/// Whether `secret` is the short secret of a record that keeps `kept`.
+/// Whether `secret` matches the stored short secret `kept`.
 pub(super) fn matches_short_secret(kept: [u8; 32], secret: &ClientSecret) -> Result<bool, Damaged> {
     Ok(with_hash(kept, secret)?.ct_eq(&kept).into())
 }
@@ -138,7 +138,7 @@ fn with_hash(mut kept: [u8; 32], secret: &ClientSecret) -> Result<[u8; 32], Dama
     Ok(kept)
 }
 
-/// A password that is too easy.
+/// A password that is too weak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "a password must have 8 to 128 characters, with an upper-case letter, a lower-case letter and a digit, and \
@@ -146,10 +146,10 @@ fn with_hash(mut kept: [u8; 32], secret: &ClientSecret) -> Result<[u8; 32], Dama
 )]
 pub struct WeakPassword;
 
-/// Whether a person may take this as a password: Harbor's rules.
+/// Validates a user's password against Harbor's rules.
 pub fn check_rules(password: &ClientSecret) -> Result<(), WeakPassword> {
     let text = password.reveal();
-    // Some clients cut spaces around it.
+    // Some clients trim surrounding spaces.
     if is_long_and_mixed(text) && text.trim() == text && !is_of_other_form(password) {
         Ok(())
     } else {
@@ -188,7 +188,7 @@ mod tests {
     fn the_password_and_nothing_else_matches() {
         let verifier = Verifier::new(&ClientSecret::new("correct horse"), &Counting).unwrap();
         assert!(verifier.matches(&ClientSecret::new("correct horse")).unwrap());
-        // Every byte counts, also behind those some hashes cut off (RUSTSEC-2026-0199).
+        // Every byte counts, even past the length at which some hashes truncate (RUSTSEC-2026-0199).
         let long = "x".repeat(200);
         let of_long = Verifier::new(&ClientSecret::new(long.clone()), &Counting).unwrap();
         for wrong in ["", "correct horsf", "correct horse ", "correct hors"] {

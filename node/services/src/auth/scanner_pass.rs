@@ -1,6 +1,6 @@
-//! What a scanner outside the node shows to pull the image that it is to scan. State: the passes of the scans that run.
+//! Passes with which an external scanner pulls the image that it scans. State: the passes of running scans.
 //!
-//! A pass is good for pulls from one repository of one project, until its scan ends. For everything else its bearer is
+//! A pass is valid for pulls from one repository of one project, until its scan ends. For everything else its bearer is
 //! anonymous.
 
 use std::collections::HashMap;
@@ -19,10 +19,10 @@ use super::{ClientCredentials, ClientSecret};
 /// The name of a pass's bearer, in Basic credentials and in the audit log.
 pub(super) const BEARER: &str = "scanner$adapter";
 
-/// How the secret of a pass begins.
+/// The prefix of a pass's secret.
 const PREFIX: &str = "scan.";
 
-/// What a pass is good for.
+/// The access that a pass allows.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Admission {
     pub(super) secret: ClientSecret,
@@ -30,11 +30,11 @@ pub(super) struct Admission {
     pub(super) repository: RepositoryName,
 }
 
-/// The passes that are good now, by the hash of their secret. Clones share them.
+/// The valid passes, by the hash of their secret. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct ScannerPasses(Arc<Mutex<HashMap<[u8; 32], Arc<Admission>>>>);
 
-/// A pass. It ends when it is dropped.
+/// A pass, revoked on drop.
 #[derive(Debug)]
 pub struct ScannerPass {
     secret: ClientSecret,
@@ -46,7 +46,7 @@ fn hash(secret: &ClientSecret) -> [u8; 32] {
 }
 
 impl ScannerPasses {
-    /// A new pass for a repository of the project with this scope.
+    /// Issues a pass for a repository of the project with this scope.
     pub(crate) fn issue(&self, entropy: &dyn Entropy, project: ScopeId, repository: &RepositoryName) -> ScannerPass {
         let mut random = [0; 32];
         entropy.fill(&mut random);
@@ -56,7 +56,7 @@ impl ScannerPasses {
         ScannerPass { secret, passes: self.clone() }
     }
 
-    /// What these credentials are good for, if they are a pass.
+    /// Returns the access that these credentials allow, if they are a pass.
     pub(super) fn find(&self, credentials: &ClientCredentials) -> Option<Arc<Admission>> {
         let secret = match credentials {
             ClientCredentials::Bearer(secret) => secret,

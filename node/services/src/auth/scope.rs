@@ -7,10 +7,10 @@ use protocol::RepositoryName;
 
 use super::{RepositoryAction, TokenScope};
 
-/// Longest scope looked at: a name, a type and actions.
+/// The maximum length of a scope: a name, a type and actions.
 pub(super) const MAX_SCOPE: usize = 512;
 
-/// Not a scope this node knows. Clients may ask for others; they are left out of the token.
+/// An unknown scope. Clients may request such scopes; they are left out of the token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unknown scope: write repository:NAME:pull,push,delete or registry:catalog:*")]
 pub struct ScopeError;

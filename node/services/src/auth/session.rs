@@ -1,7 +1,7 @@
-//! Sessions of browsers. State: one bounded table a node, in memory: a restart logs everyone out.
+//! Browser sessions. State: one bounded table per node, in memory, so a restart logs everyone out.
 //!
-//! A session is named by 256 random bits that stand in a cookie; the table holds their hash. What changes something wants
-//! a second token beside the cookie, made of the session's name, which another site's page can't read.
+//! A session id is 256 random bits in a cookie; the table holds their hash. Mutating requests also need a CSRF token,
+//! derived from the session id, which a page of another origin can't read.
 
 use std::collections::HashMap;
 use std::sync::PoisonError;
@@ -15,11 +15,11 @@ use subtle::ConstantTimeEq;
 use super::ClientSecret;
 use super::token::Key;
 
-/// Sessions at most; a person with most of them makes room.
+/// The maximum number of sessions. Beyond it, the user with the most loses one.
 const MOST: usize = 10_000;
-/// Sessions of one person at most; the one that was not used for longest makes room.
+/// The maximum number of sessions per user. Beyond it, the least recently used is evicted.
 const MOST_OF_ONE: usize = 20;
-/// However busy, a session ends after so long.
+/// The maximum lifetime of a session, even if it is active.
 const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ fn name_of(id: &ClientSecret) -> [u8; 32] {
     Sha256::digest(id.reveal().as_bytes()).into()
 }
 
-/// Ends the session of a person that was not used for longest.
+/// Ends a user's least recently used session.
 fn end_oldest(table: &mut HashMap<[u8; 32], Session>, user: u32) {
     let theirs = table.iter().filter(|(_, session)| session.user == user);
     let oldest = theirs.min_by_key(|(_, session)| (session.used, session.made)).map(|(name, _)| *name);
@@ -61,7 +61,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 impl Sessions {
-    /// No sessions yet; `key` makes their second tokens.
+    /// Creates an empty table. `key` derives the CSRF tokens.
     pub(super) fn new(key: Key) -> Self {
         Self { table: Mutex::default(), key }
     }
@@ -70,7 +70,7 @@ impl Sessions {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins a session of a person; gives back what stands in the cookie.
+    /// Starts a session for a user, and returns the cookie value.
     pub(super) fn begin(&self, user: u32, generation: u64, entropy: &dyn Entropy, now: Duration) -> ClientSecret {
         let mut bytes = [0; 32];
         entropy.fill(&mut bytes);
@@ -89,7 +89,7 @@ impl Sessions {
         id
     }
 
-    /// The person of a session and the generation of the account when it began, if it is not over; it is used now.
+    /// Returns a session's user and the account's generation at its start, unless it has expired. Marks it as used.
     pub(super) fn find(&self, id: &ClientSecret, idle: Duration, now: Duration) -> Option<(u32, u64)> {
         let (name, mut table) = (name_of(id), self.table());
         let session = table.get_mut(&name)?;
@@ -101,7 +101,7 @@ impl Sessions {
         Some((session.user, session.generation))
     }
 
-    /// Whether a session is not over. This does not count as a use.
+    /// Whether a session is still valid. This does not count as a use.
     pub(super) fn is_open(&self, id: &ClientSecret, idle: Duration, now: Duration) -> bool {
         self.table().get(&name_of(id)).is_some_and(|session| !session.is_over(idle, now))
     }
@@ -111,12 +111,12 @@ impl Sessions {
         self.table().remove(&name_of(id));
     }
 
-    /// What has to stand beside the cookie when something is changed.
+    /// Returns the CSRF token that mutating requests must send with the cookie.
     pub(super) fn second_token(&self, id: &ClientSecret) -> String {
         hex(&self.key.mac(&[b"csrf ", id.reveal().as_bytes()].concat()))
     }
 
-    /// Whether this stands there.
+    /// Whether `shown` is the session's CSRF token.
     pub(super) fn is_second_token(&self, id: &ClientSecret, shown: &str) -> bool {
         self.second_token(id).as_bytes().ct_eq(shown.as_bytes()).into()
     }

@@ -1,9 +1,9 @@
 //! Tokens of our own token service.
 //!
-//! `v1.PAYLOAD.MAC`, both base64url, the MAC HMAC-SHA256 under a key only this site has. There is no header that names
-//! an algorithm or a key, so there is none to confuse (CVE-2025-24976, CVE-2026-33322): see
-//! `docs/why/access.md`. A token is good for minutes, at this site, for its scopes, and only while the
-//! account's generation is the one it carries.
+//! The format is `v1.PAYLOAD.MAC`, both base64url. The MAC is HMAC-SHA256 under a key that only this site has. No
+//! header names an algorithm or a key, so neither can be confused (CVE-2025-24976, CVE-2026-33322): see
+//! `docs/why/access.md`. A token is valid for minutes, at this site, for its scopes, and only while it carries the
+//! account's current generation.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError};
@@ -18,25 +18,25 @@ use sha2::Sha256;
 
 use super::TokenScope;
 
-/// Longest token looked at.
+/// The maximum length of a token.
 pub(super) const MAX_LEN: usize = 16 * 1024;
 
-/// What a token says.
+/// The claims of a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Claims {
-    /// Whom it is for: the service.
+    /// The service that the token is for.
     #[serde(rename = "aud")]
     pub(super) audience: Arc<str>,
-    /// The account; `None`: nobody logged in.
+    /// The account; `None` for an anonymous client.
     #[serde(rename = "sub")]
     pub(super) account: Option<Arc<str>>,
     /// The account's generation when it was issued.
     #[serde(rename = "gen")]
     pub(super) generation: u64,
-    /// Until when it is good.
+    /// The expiry time.
     #[serde(rename = "exp")]
     pub(super) expires: Timestamp,
-    /// What it is limited to.
+    /// The scopes that the token is limited to.
     #[serde(rename = "scp", with = "scopes_as_text")]
     pub(super) scopes: Arc<[TokenScope]>,
 }
@@ -58,14 +58,14 @@ mod scopes_as_text {
     }
 }
 
-/// Tokens remembered as read; more begin anew.
+/// The capacity of the cache of parsed tokens. It is cleared when full.
 const REMEMBERED: usize = 4096;
 
-/// Longer tokens are read each time: anybody can ask for one with many long scopes.
+/// Longer tokens are not cached: anybody can request one with many long scopes.
 const REMEMBERED_LEN: usize = 1024;
 
-/// Reads tokens, and remembers what the last ones said: a client shows one token on every request of a pull. Each is
-/// verified each time; only reading its text is spared.
+/// A token parser that caches recent claims, because a client presents the same token on every request of a pull. The
+/// MAC is verified each time; only the parsing is saved.
 #[derive(Debug)]
 pub(super) struct Reader {
     key: Key,
@@ -73,7 +73,7 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// A reader of what `key` signs.
+    /// Creates a reader for tokens signed by `key`.
     pub(super) fn new(key: Key) -> Self {
         Self { key, read: Mutex::default() }
     }
@@ -83,7 +83,7 @@ impl Reader {
         self.key.sign(claims)
     }
 
-    /// Reads a token: `None` unless our key made it. Expiry and audience are the caller's to judge.
+    /// Verifies and parses a token: `None` unless our key signed it. The caller checks expiry and audience.
     pub(super) fn open(&self, token: &str) -> Option<Arc<Claims>> {
         let (payload, mac) = self.key.verified(token)?;
         if let Some(claims) = self.read.lock().unwrap_or_else(PoisonError::into_inner).get(&mac) {
@@ -106,7 +106,7 @@ fn read(payload: &str) -> Option<Claims> {
     serde_json::from_slice(&BASE64.decode(payload).ok()?).ok()
 }
 
-/// The key that makes and checks tokens.
+/// The key that signs and verifies tokens.
 #[derive(Clone)]
 pub(super) struct Key(Hmac<Sha256>);
 
@@ -138,20 +138,20 @@ impl Key {
         mac.verify_slice(tag).is_ok()
     }
 
-    /// Writes a token.
+    /// Encodes and signs a token.
     pub(super) fn sign(&self, claims: &Claims) -> Option<String> {
         let payload = format!("v1.{}", BASE64.encode(serde_json::to_vec(claims).ok()?));
         let mac = BASE64.encode(self.mac(payload.as_bytes()));
         Some(format!("{payload}.{mac}"))
     }
 
-    /// Reads a token: `None` unless this key made it. Expiry and audience are the caller's to judge.
+    /// Verifies and parses a token: `None` unless this key signed it. The caller checks expiry and audience.
     #[cfg(test)]
     pub(super) fn open(&self, token: &str) -> Option<Claims> {
         self.verified(token).and_then(|(payload, _)| read(payload))
     }
 
-    /// The payload of a token this key made, and its MAC.
+    /// Returns the payload and MAC of a token signed by this key.
     fn verified<'t>(&self, token: &'t str) -> Option<(&'t str, [u8; 32])> {
         if token.len() > MAX_LEN {
             return None;

@@ -1,5 +1,5 @@
-//! Whether a workload trust admits a token. It is decided from the book alone, so no request waits for an issuer.
-//! State: the trusts for which a token named an unknown key.
+//! Matching of tokens against workload trusts. It uses only the snapshot, so no request waits for an issuer. State: the
+//! trusts for which a token named an unknown key.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, PoisonError};
@@ -12,7 +12,7 @@ use super::authenticator::live_robot;
 use super::jwt::{Jwt, JwtError, KeySet, quoted};
 use crate::directory::{DirectorySnapshot, RobotEntry};
 
-/// Why a trust does not admit a token.
+/// The reason that a trust rejects a token.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WorkloadRefusal {
     #[error("the trust is disabled")]
@@ -51,7 +51,8 @@ fn robot_of<'b>(
     robot.ok_or_else(|| WorkloadRefusal::NoRobot(trust.robot.clone()))
 }
 
-/// The robot as which one trust admits a token, or the reason why not, for administrators. Log-ins use [`admitting`].
+/// Returns the robot as which one trust admits a token, or the reason for rejection, for administrators. Log-ins use
+/// [`admitting`].
 pub(crate) fn admit<'b>(
     book: &'b DirectorySnapshot,
     trust: &WorkloadTrust,
@@ -102,8 +103,8 @@ pub(crate) fn admitting<'b>(
     admitting
 }
 
-/// Of the trusts that admit a token, the one that counts: that whose name or robot is the user name, else that with the
-/// most claims, else the oldest.
+/// Picks among the trusts that admit a token: the one whose name or robot is the user name, else the one with the most
+/// claims, else the oldest.
 pub(crate) fn preferred<'b>(
     book: &DirectorySnapshot,
     admitting: Vec<(&'b WorkloadTrust, &'b RobotEntry)>,
@@ -124,7 +125,7 @@ impl UnknownIssuerKeys {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(trust);
     }
 
-    /// Whether a trust was noted since the last call.
+    /// Whether a trust was flagged since the last call.
     pub(crate) fn take(&self, trust: u32) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&trust)
     }

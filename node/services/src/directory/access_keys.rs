@@ -1,4 +1,4 @@
-//! People's access keys in the book, and the rules of creating and deleting them. State: the book owns one [`AccessKeys`].
+//! Users' access keys, and the rules for creating and deleting them. State: the snapshot owns one [`AccessKeys`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use super::draft::{DirectoryDraft, IdOf, Told};
 use super::{DirectoryError, DirectorySnapshot, UserEntry, Wording};
 use storage::meta::GovernedKind;
 
-/// The most keys of one person.
+/// The most keys of one user.
 const MAX_KEYS: usize = 100;
-/// The most keys of one person's log-ins at providers. The one that ends first makes room.
+/// The most keys from one user's log-ins at providers. The first to expire is evicted.
 const MAX_SESSION_KEYS: usize = 20;
 
-/// The keys of all people. Copies of the book share them until one changes.
+/// The keys of all users. Copies of the snapshot share them until one changes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AccessKeys(Arc<BTreeMap<AccessKeyId, Arc<AccessKey>>>);
 
@@ -32,7 +32,7 @@ impl DirectorySnapshot {
         }
     }
 
-    /// The keys of a person, also the expired ones.
+    /// The keys of a user, including expired ones.
     pub(crate) fn access_keys_of(&self, user: &UserEntry) -> impl Iterator<Item = (AccessKeyId, &Arc<AccessKey>)> {
         let ([first, last], created) =
             ([0, u32::MAX].map(|number| AccessKeyId { user: user.is.id, number }), user.is.created);
@@ -43,7 +43,7 @@ impl DirectorySnapshot {
             .map(|(id, key)| (*id, key))
     }
 
-    /// One key of a person.
+    /// One key of a user.
     pub(crate) fn access_key(&self, user: &UserEntry, number: u32) -> Option<&Arc<AccessKey>> {
         let key = self.access_keys.0.get(&AccessKeyId { user: user.is.id, number })?;
         (key.owner_created == user.is.created).then_some(key)
@@ -51,7 +51,7 @@ impl DirectorySnapshot {
 }
 
 impl DirectoryDraft<'_> {
-    /// Adds a key to a person's, and returns its id. Expired keys go if they are in the way, and with `replaces` also a
+    /// Adds a key for a user, and returns its id. Deletes expired keys that are in the way, and with `replaces` also a
     /// valid one of the same name.
     pub(crate) fn create_access_key(
         &mut self,
@@ -88,7 +88,7 @@ impl DirectoryDraft<'_> {
         Ok(number)
     }
 
-    /// Deletes one key of a person.
+    /// Deletes one key of a user.
     pub(crate) fn delete_access_key(&mut self, user: &UserEntry, number: u32) -> Result<(), DirectoryError> {
         let key = self.book.access_key(user, number).ok_or(DirectoryError::Absent("key"))?;
         self.tell_of_key(user, key, false);
@@ -96,7 +96,7 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 
-    /// Deletes all keys of a person.
+    /// Deletes all keys of a user.
     pub(crate) fn delete_access_keys(&mut self, user: u32) -> Result<(), DirectoryError> {
         let book = self.book;
         let user = book.user_by_id(user).ok_or(DirectoryError::Absent("user"))?;

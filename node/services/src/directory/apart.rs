@@ -1,10 +1,11 @@
-//! What is said of an account apart from its own record, which every site reads: texts about it, in a scope that only sites
-//! for everything hold, and what a robot of the system may do in one project, in the scope of that project. Taken apart when
-//! it is said, and put together in the book; nobody else sees the parts. State: the book owns one [`Accounts`].
+//! Account details stored outside the account's own record, which every site reads. Descriptive texts are in a scope
+//! that only sites for everything hold. A system robot's rights in a project are in that project's scope. Accounts are
+//! split on write and reassembled in the snapshot; no other code sees the parts. State: the snapshot owns one
+//! [`Accounts`].
 //!
-//! A part counts for the one account it was said of, by when that was made: of an account that is not there nothing is left,
-//! and a later one of its name has none of it. Earlier versions said all of it in the one record. Where that is so it counts
-//! as it stands, until the account is changed here.
+//! A part applies only to the account it was written for, identified by its creation time: nothing remains of a deleted
+//! account, and a later one with its name inherits nothing. Earlier versions wrote everything in one record. Such a
+//! record applies as it is, until the account is changed here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,21 +22,21 @@ use super::draft::DirectoryDraft;
 type AccountKey = (RecordKind, Arc<str>);
 type RightsKey = (Arc<str>, ScopeId);
 
-/// What records say of accounts, each by itself.
+/// The individual records that make up accounts.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Accounts {
-    /// The accounts' own records, of the whole mesh.
+    /// The mesh-wide main records of the accounts.
     own: Arc<BTreeMap<AccountKey, Value>>,
     particulars: Arc<BTreeMap<AccountKey, Particulars>>,
     /// By robot and project.
     rights: Arc<BTreeMap<RightsKey, RobotRights>>,
     /// The same pairs, by project.
     robots_in: BTreeSet<(ScopeId, Arc<str>)>,
-    /// Those to be put together again.
+    /// The accounts to reassemble.
     changed: BTreeSet<(RecordKind, Arc<str>)>,
 }
 
-/// The texts of an account that are no matter of every site, each under its name.
+/// Returns the named text fields of an account that not every site receives.
 fn texts(value: &mut Value) -> Vec<(&'static str, &mut String)> {
     if let Value::User(user) = value {
         vec![("comment", &mut user.comment), ("email", &mut user.email), ("real_name", &mut user.real_name)]
@@ -50,7 +51,7 @@ fn texts(value: &mut Value) -> Vec<(&'static str, &mut String)> {
     }
 }
 
-/// When an account was made; `None`: it is no account.
+/// Returns an account's creation time; `None` if the value is not an account.
 const fn created(value: &Value) -> Option<Timestamp> {
     if let Value::User(user) = value {
         Some(user.created)
@@ -75,7 +76,7 @@ fn is_of(rights: &RobotRights, robot: &Robot) -> bool {
 }
 
 impl Accounts {
-    /// Takes in what is in force of an account's own record.
+    /// Applies the current value of an account's own record.
     pub(super) fn take_own(&mut self, kind: RecordKind, name: Arc<str>, value: Option<Value>) {
         let key = (kind, name);
         self.changed.insert(key.clone());
@@ -85,7 +86,7 @@ impl Accounts {
         }
     }
 
-    /// Takes in texts about an account.
+    /// Applies an account's descriptive texts.
     pub(super) fn take_particulars(&mut self, kind: RecordKind, name: Arc<str>, value: Option<Value>) {
         let key = (kind, name);
         self.changed.insert(key.clone());
@@ -95,7 +96,7 @@ impl Accounts {
         }
     }
 
-    /// Takes in what a robot may do in a project.
+    /// Applies a robot's rights in a project.
     pub(super) fn take_rights(&mut self, scope: ScopeId, name: Arc<str>, value: Option<Value>) {
         self.changed.insert((RecordKind::ROBOT, Arc::clone(&name)));
         if let Some(Value::RobotRights(is)) = value {
@@ -107,25 +108,25 @@ impl Accounts {
         }
     }
 
-    /// Notes that a project was opened, closed, or means something else.
+    /// Marks the robots of a project that was opened, closed or replaced as changed.
     pub(super) fn project_changed(&mut self, scope: ScopeId) {
         let from = self.robots_in.range((scope, Arc::from(""))..);
         let robots = from.take_while(|(of, _)| *of == scope).map(|(_, name)| (RecordKind::ROBOT, Arc::clone(name)));
         self.changed.extend(robots);
     }
 
-    /// The accounts that something came of since this was asked last.
+    /// Returns the accounts that changed since the last call.
     pub(super) fn changed(&mut self) -> BTreeSet<(RecordKind, Arc<str>)> {
         std::mem::take(&mut self.changed)
     }
 
-    /// What an account's own record says.
+    /// The value of an account's own record.
     #[cfg(test)]
     pub(super) fn own(&self, kind: RecordKind, name: &str) -> Option<&Value> {
         self.own.get(&(kind, name.into()))
     }
 
-    /// What is said of a robot of this name in projects, open or not.
+    /// The rights recorded for a robot of this name in projects, open or not.
     fn rights_of(&self, name: &Arc<str>) -> impl Iterator<Item = (ScopeId, &RobotRights)> {
         let from = self.rights.range((Arc::clone(name), ScopeId([0; 32]))..);
         from.take_while(move |((of, _), _)| of == name).map(|((_, scope), rights)| (*scope, rights))
@@ -133,13 +134,13 @@ impl Accounts {
 }
 
 impl DirectorySnapshot {
-    /// All that is known here of an account of the whole mesh, as one.
+    /// Assembles a mesh-wide account from all its parts known here.
     pub(super) fn account(&self, kind: RecordKind, name: &Arc<str>) -> Option<Value> {
         let key = (kind, Arc::clone(name));
         let mut value = self.accounts.own.get(&key)?.clone();
         let made = created(&value);
         let mut texts = texts(&mut value);
-        // An earlier version says all of them in the one record: then that was the last word.
+        // An earlier version writes all texts in the main record, which is then the latest write.
         if texts.iter().all(|(_, text)| text.is_empty())
             && let Some(is) = self.accounts.particulars.get(&key).filter(|is| Some(is.created) == made)
         {
@@ -163,7 +164,7 @@ impl DirectorySnapshot {
 }
 
 impl DirectoryDraft<'_> {
-    /// Says apart what is no matter of every site; gives back what is.
+    /// Writes the details that not every site receives as separate records, and returns the rest.
     pub(super) fn say_apart(&mut self, topic: &Topic, value: &Value) -> Value {
         let mut value = value.clone();
         let Some(name) = self.account_of(topic) else { return value };
@@ -191,13 +192,13 @@ impl DirectoryDraft<'_> {
         value
     }
 
-    /// Says in each project what a robot of the system may do there, and takes that out of its own record.
+    /// Moves a system robot's project rights from its own record to a record in each project.
     fn say_rights(&mut self, name: &Arc<str>, robot: &mut Robot) {
         let (named, own): (Vec<String>, Vec<String>) =
             std::mem::take(&mut robot.permissions).into_iter().partition(|permission| names_project(permission));
         let mut wanted: BTreeMap<ScopeId, BTreeSet<String>> = BTreeMap::new();
         for (project, permission) in named.iter().filter_map(|one| one.split_once(' ')) {
-            // Of a project that is not there nothing can be said, and it is a right to nothing.
+            // A right to a missing project can't be written, and grants nothing.
             let project = project.parse().ok().and_then(|project| self.book.project(&project));
             if let Some(project) = project {
                 wanted.entry(project.scope).or_default().insert(permission.to_owned());
@@ -205,7 +206,7 @@ impl DirectoryDraft<'_> {
         }
         let before = self.book.account(RecordKind::ROBOT, name);
         let before = before.as_ref().and_then(|value| if let Value::Robot(robot) = value { Some(robot) } else { None });
-        // What it had in projects that were deleted comes back with them, unless it was given something else since.
+        // Its rights in deleted projects come back with them, unless its permissions were changed since.
         if let Some(before) = before.filter(|before| before.permissions.iter().eq(merged(&own, &named))) {
             for (scope, rights) in self.book.accounts.rights_of(name) {
                 let is_closed = self.book.project_of(&scope).is_none_or(|project| project.scope != scope);
@@ -228,7 +229,7 @@ impl DirectoryDraft<'_> {
         }
     }
 
-    /// Deletes what is said apart of an account that is deleted.
+    /// Deletes the detail records of a deleted account.
     pub(super) fn forget_apart(&mut self, topic: &Topic) {
         let Some(name) = self.account_of(topic) else { return };
         if self.book.accounts.particulars.contains_key(&(topic.kind, Arc::clone(&name))) {
@@ -240,7 +241,7 @@ impl DirectoryDraft<'_> {
         }
     }
 
-    /// The name of the account of the whole mesh that a topic is the own record of.
+    /// Returns the account's name if the topic is the main record of a mesh-wide account.
     fn account_of(&self, topic: &Topic) -> Option<Arc<str>> {
         let is_one = matches!(topic.kind, RecordKind::USER | RecordKind::GROUP | RecordKind::ROBOT | RecordKind::ROLE);
         let name = std::str::from_utf8(topic.key.as_bytes()).ok()?;
@@ -253,7 +254,7 @@ impl DirectoryDraft<'_> {
     }
 }
 
-/// Both lists as one, in order.
+/// Merges two lists in sorted order.
 fn merged<'a>(one: &'a [String], other: &'a [String]) -> impl Iterator<Item = &'a String> {
     one.iter().chain(other).collect::<BTreeSet<_>>().into_iter()
 }

@@ -1,5 +1,5 @@
-//! The book: everything that is in force about who may do what, looked up by name and by id. Holds it in memory; grows
-//! with the number of projects, people and memberships, some hundred bytes each.
+//! The in-memory snapshot of all governance state in force, indexed by name and by id. It grows by a few hundred bytes
+//! per project, user and membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,20 +30,20 @@ use super::stored::ItemsById;
 use super::upstreams::Upstreams;
 use storage::meta::TopicEntry;
 
-/// How far the clocks of the sites that made an account and its project may be apart, in milliseconds.
+/// The allowed clock skew between the sites that created an account and its project, in milliseconds.
 const CLOCKS: u64 = 5 * 60 * 1000;
 
-/// The key of a robot: where, and its name.
+/// The key of a robot: its scope and its name.
 pub(super) type RobotKey = (Option<ScopeId>, Arc<str>);
 
-/// An id that more than one have.
+/// An id that several items share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contested {
-    /// What they are.
+    /// The kind of the items.
     pub of: IdOf,
     /// The id.
     pub id: u32,
-    /// Who has it: the earliest first, which keeps it until this is settled.
+    /// The names of the items, earliest first. The earliest keeps the id until the conflict is resolved.
     pub names: Vec<String>,
 }
 
@@ -53,11 +53,11 @@ impl std::fmt::Display for Contested {
     }
 }
 
-/// Everything that is in force.
+/// All governance state in force.
 #[derive(Clone, Debug)]
 pub struct DirectorySnapshot {
     mesh: MeshId,
-    /// From which this site gives out ids.
+    /// The block from which this site allocates ids.
     block: IdBlock,
     last: u64,
     ids: BTreeMap<IdOf, u32>,
@@ -66,10 +66,10 @@ pub struct DirectorySnapshot {
     scopes: BTreeMap<ScopeId, ProjectName>,
     pub(super) accounts: Accounts,
     pub(super) users: Register<Arc<str>, NamedValue<User>>,
-    /// The names of people by their lower case.
+    /// User names, indexed by their lower-case form.
     spellings: BTreeMap<String, BTreeSet<Arc<str>>>,
     pub(super) groups: Register<Arc<str>, NamedValue<Group>>,
-    /// The groups that name a person, by name.
+    /// The names of the groups that list each user.
     groups_of: BTreeMap<u32, BTreeSet<Arc<str>>>,
     pub(super) roles: Register<Arc<str>, NamedValue<CustomRole>>,
     members: BTreeMap<ScopeId, Arc<BTreeMap<MemberKey, Arc<Member>>>>,
@@ -95,7 +95,7 @@ pub fn only_alike<'a, T>(name: &str, all: impl Iterator<Item = &'a T>, name_of: 
 }
 
 impl DirectorySnapshot {
-    /// An empty book of a lone node's mesh.
+    /// Creates an empty snapshot for a standalone node's mesh.
     #[must_use]
     pub fn new(mesh: MeshId) -> Self {
         Self {
@@ -128,13 +128,13 @@ impl DirectorySnapshot {
         }
     }
 
-    /// The same book at a site that gives out ids of this block.
+    /// Sets the block from which this site allocates ids.
     #[must_use]
     pub(super) fn giving(self, block: IdBlock) -> Self {
         Self { block, ..self }
     }
 
-    /// A book of these entries, whoever said them and whether they make sense together or not.
+    /// Builds a snapshot from entries, without checking their authors or their consistency.
     #[cfg(test)]
     pub(crate) fn of(mesh: MeshId, entries: impl IntoIterator<Item = (Topic, Value)>) -> Self {
         let mut book = Self::new(mesh);
@@ -143,8 +143,8 @@ impl DirectorySnapshot {
         book
     }
 
-    /// The number of the last change that is in it. Grows with every change, so what was worked out of the book stands
-    /// as long as this does.
+    /// The number of the last change included. It grows with every change, so data derived from the snapshot is valid
+    /// while it stays the same.
     #[must_use]
     pub const fn last(&self) -> u64 {
         self.last
@@ -156,24 +156,24 @@ impl DirectorySnapshot {
         &self.mesh
     }
 
-    /// The scope of what is no project's.
+    /// The scope of records that belong to no project.
     #[must_use]
     pub fn mesh_wide(&self) -> ScopeId {
         ScopeId::mesh_wide(&self.mesh)
     }
 
-    /// The scope of what is known of people and is no matter of every site.
+    /// The scope of the user details that not every site receives.
     #[must_use]
     pub fn personal(&self) -> ScopeId {
         ScopeId::personal(&self.mesh)
     }
 
-    /// From which this site gives out ids.
+    /// The block from which this site allocates ids.
     pub(super) const fn block(&self) -> IdBlock {
         self.block
     }
 
-    /// Notes an id that was given out. One of another site's block is no reason to go on from there.
+    /// Records an allocated id. Ids from another site's block are ignored.
     pub(super) fn given_out(&mut self, of: IdOf, id: u32) {
         if self.block.contains(id) {
             let known = self.ids.entry(of).or_default();
@@ -181,12 +181,12 @@ impl DirectorySnapshot {
         }
     }
 
-    /// The last id of this site's block that was given out; `None`: none was.
+    /// The last id allocated from this site's block; `None` if there is none.
     pub(super) fn last_id(&self, of: IdOf) -> Option<u32> {
         self.ids.get(&of).copied()
     }
 
-    /// Takes an entry in.
+    /// Applies an entry.
     #[cfg(any(test, feature = "testing"))]
     pub(super) fn take(&mut self, entry: TopicEntry) {
         self.take_all([entry]);
@@ -204,7 +204,7 @@ impl DirectorySnapshot {
         &self.placement
     }
 
-    /// Takes entries in. An account is put together once, however many of them speak of it.
+    /// Applies entries. Each account is reassembled once, however many entries affect it.
     pub(super) fn take_all(&mut self, entries: impl IntoIterator<Item = TopicEntry>) {
         entries.into_iter().for_each(|entry| self.take_one(entry));
         for (kind, name) in self.accounts.changed() {
@@ -212,8 +212,8 @@ impl DirectorySnapshot {
         }
     }
 
-    /// Takes an entry in, but for what accounts come to. One that stands where its kind has no say is left out: whoever
-    /// administers a project must not make people or roles of it.
+    /// Applies an entry without reassembling accounts. Ignores an entry in a scope where its kind is not allowed: a
+    /// project's administrator must not be able to create users or roles through it.
     fn take_one(&mut self, entry: TopicEntry) {
         self.last = self.last.max(entry.at);
         let Topic { scope, kind, key } = entry.topic;
@@ -249,7 +249,8 @@ impl DirectorySnapshot {
             (RecordKind::ROBOT, Some(name)) => self.take_robot(place, name, entry.value),
             (RecordKind::LABELLED, _) if !is_mesh_wide => {
                 let is_on = matches!(entry.value, Some(Value::Labelled(_)));
-                // A key speaks of repositories of the project whose scope it stands in; another's is not found by it.
+                // A key refers only to repositories of the project whose scope it is in; it never matches another
+                // project's.
                 if let Some(key) = LabelAssignmentKey::read(&key) {
                     self.labelled.take(scope, key, is_on);
                 }
@@ -288,7 +289,7 @@ impl DirectorySnapshot {
         }
     }
 
-    /// Takes in what all that is known here of an account comes to.
+    /// Reassembles an account from its parts, and indexes it.
     fn take_account(&mut self, kind: RecordKind, name: &Arc<str>) {
         let value = self.account(kind, name);
         match kind {
@@ -302,13 +303,13 @@ impl DirectorySnapshot {
 
     fn take_project(&mut self, scope: ScopeId, value: Option<Value>) {
         let before = self.set_project(scope, value);
-        // What robots of the system may do in a project begins and ends with it.
+        // System robots' rights in a project last only as long as the project.
         for scope in std::iter::once(scope).chain(before) {
             self.accounts.project_changed(scope);
         }
     }
 
-    /// Says what a scope is; gives back what the name of its project meant before.
+    /// Sets the project of a scope, and returns the scope that its name referred to before.
     fn set_project(&mut self, scope: ScopeId, value: Option<Value>) -> Option<ScopeId> {
         if let Some(name) = self.scopes.remove(&scope)
             && self.projects.get(&name).is_some_and(|old| old.scope == scope)
@@ -387,7 +388,7 @@ impl DirectorySnapshot {
         self.projects.get(name)
     }
 
-    /// Whether a project is what other registries say: nobody puts anything there.
+    /// Whether a project is a proxy for other registries, to which nobody can push.
     #[must_use]
     pub fn stands_for_others(&self, project: &ProjectName) -> bool {
         self.project(project).is_some_and(|project| project.proxied.is_some())
@@ -410,33 +411,33 @@ impl DirectorySnapshot {
         self.projects.values()
     }
 
-    /// A person by name.
+    /// A user by name.
     #[must_use]
     pub fn user(&self, name: &str) -> Option<&UserEntry> {
         self.users.get(&name.into())
     }
 
-    /// A person by a name that somebody typed: its exact spelling, or else as [`only_alike`] finds it.
+    /// Looks up a user by a typed name: its exact spelling, or else as [`only_alike`] finds it.
     #[must_use]
     pub fn person_called(&self, name: &str) -> Option<&UserEntry> {
         let alike = self.spellings.get(&name.to_ascii_lowercase()).into_iter().flatten();
         self.user(name).or(only_alike(name, alike.filter_map(|name| self.user(name)), |user| &user.name))
     }
 
-    /// Who owns a project: its settings say a name, which may have become another person's since.
+    /// Returns a project's owner. Its settings hold a name, which may since have passed to another user.
     #[must_use]
     pub fn owner_of(&self, project: &ProjectEntry) -> Option<&UserEntry> {
         let made = project.settings.created.0.saturating_add(CLOCKS);
         self.user(&project.settings.owner).filter(|owner| owner.is.id == USER_ADMIN || owner.is.created.0 <= made)
     }
 
-    /// A person by id.
+    /// A user by id.
     #[must_use]
     pub fn user_by_id(&self, id: u32) -> Option<&UserEntry> {
         self.users.by_id(id)
     }
 
-    /// All people by name.
+    /// All users by name.
     pub fn users(&self) -> impl DoubleEndedIterator<Item = &UserEntry> + ExactSizeIterator {
         self.users.all()
     }
@@ -463,7 +464,7 @@ impl DirectorySnapshot {
         self.groups_of.get(&user).into_iter().flatten().filter_map(|name| self.groups.get(name))
     }
 
-    /// The groups a person belongs to, by id. Where two have an id, nobody knows whom or what it means: none.
+    /// The ids of a user's groups. An id that two groups or users share is ambiguous, and yields none.
     pub fn groups_of(&self, user: u32) -> impl Iterator<Item = u32> {
         let outside = self.user_by_id(user).into_iter().flat_map(|user| self.outside_groups_of(&user.is));
         let outside = outside.filter(move |group| !group.is.members.contains(&user));
@@ -471,25 +472,25 @@ impl DirectorySnapshot {
         ids.filter(move |id| !self.users.is_contested(user) && !self.groups.is_contested(*id))
     }
 
-    /// A role that someone named.
+    /// A custom role by name.
     #[must_use]
     pub fn role(&self, name: &str) -> Option<&RoleEntry> {
         self.roles.get(&name.into())
     }
 
-    /// A role that someone named, by id. An id that two roles have means neither: who is given it would have the other's
+    /// A custom role by id. An id that two roles share matches neither, because its holders would get the other role's
     /// rights.
     #[must_use]
     pub fn role_by_id(&self, id: u32) -> Option<&RoleEntry> {
         self.roles.by_id(id).filter(|_| !self.roles.is_contested(id))
     }
 
-    /// All roles that someone named.
+    /// All custom roles.
     pub fn roles(&self) -> impl DoubleEndedIterator<Item = &RoleEntry> + ExactSizeIterator {
         self.roles.all()
     }
 
-    /// The memberships of a project: of all of it, and of parts.
+    /// The memberships of a project, for all of it or for parts.
     pub fn members(&self, scope: &ScopeId) -> impl DoubleEndedIterator<Item = (&MemberKey, &Arc<Member>)> {
         self.members.get(scope).into_iter().flat_map(|members| members.iter())
     }
@@ -515,8 +516,8 @@ impl DirectorySnapshot {
         self.members(scope).find(|(_, member)| member.id == id)
     }
 
-    /// The memberships by which a person takes part in a project: their own and those of their groups. None while two
-    /// people have the id: a membership does not say which of them is meant.
+    /// A user's memberships in a project: their own and those of their groups. None while two users share the id,
+    /// because a membership does not say which is meant.
     pub fn memberships(&self, scope: &ScopeId, user: u32) -> impl Iterator<Item = (&MemberKey, &Arc<Member>)> {
         let entities = std::iter::once(Entity::User(user)).chain(self.groups_of(user).map(Entity::Group));
         let members = self.members.get(scope).filter(|_| !self.users.is_contested(user));
@@ -527,7 +528,7 @@ impl DirectorySnapshot {
         })
     }
 
-    /// Those of [`Self::memberships`] that cover the whole project. Reads none of the person's grants.
+    /// Those of [`Self::memberships`] that cover the whole project. Reads none of the user's grants.
     pub fn whole_memberships(&self, scope: &ScopeId, user: u32) -> impl Iterator<Item = (&MemberKey, &Arc<Member>)> {
         let entities = std::iter::once(Entity::User(user)).chain(self.groups_of(user).map(Entity::Group));
         let members = self.members.get(scope).filter(|_| !self.users.is_contested(user));
@@ -566,22 +567,22 @@ impl DirectorySnapshot {
         self.robots.all().filter(|robot| robot.scope.is_none_or(|scope| self.scopes.contains_key(&scope)))
     }
 
-    /// Whether there is a person of this name, also one that is nobody because the id is another's.
+    /// Whether a user of this name exists, including one hidden by an id conflict.
     pub(super) fn is_user_said(&self, name: &str) -> bool {
         self.users.is_said(&name.into())
     }
 
-    /// Whether there is a group of this name, as above.
+    /// Whether a group of this name exists, including one hidden by an id conflict.
     pub(super) fn is_group_said(&self, name: &str) -> bool {
         self.groups.is_said(&name.into())
     }
 
-    /// Whether there is a robot of this name, as above.
+    /// Whether a robot of this name exists, including one hidden by an id conflict.
     pub(super) fn is_robot_said(&self, scope: Option<ScopeId>, name: &str) -> bool {
         self.robots.is_said(&(scope, name.into()))
     }
 
-    /// Ids that more than one have, which no site does that keeps to its block.
+    /// Returns the id conflicts. None arise while every site allocates from its own block.
     #[must_use]
     pub fn contested(&self) -> Vec<Contested> {
         fn each<K: Ord + Clone, T: Numbered>(
@@ -623,20 +624,20 @@ impl DirectorySnapshot {
         })
     }
 
-    /// Which manifests have which labels.
+    /// The labels assigned to manifests.
     #[must_use]
     pub const fn labelled(&self) -> &Labelled {
         &self.labelled
     }
 
-    /// The labels on a manifest that are there and may be on it, by id: those of its project and of the whole mesh.
+    /// The existing labels on a manifest that are valid for it, by id: those of its project and of the whole mesh.
     pub fn labels_on(&self, repository: &RepositoryName, digest: &Digest) -> impl Iterator<Item = ScopedValue<&Label>> {
         let scope = self.project(&repository.project()).map(|project| project.scope);
         let ids = scope.into_iter().flat_map(move |scope| self.labelled.on(scope, repository, digest));
         ids.filter_map(move |id| self.label(scope?, id))
     }
 
-    /// The registries that content is taken from.
+    /// The upstream registries.
     #[must_use]
     pub const fn upstreams(&self) -> &Upstreams {
         &self.upstreams
@@ -660,7 +661,7 @@ impl DirectorySnapshot {
         serde_json::from_str(self.configured(name)?).ok()
     }
 
-    /// A setting that is a truth value.
+    /// A boolean setting.
     #[must_use]
     pub fn configured_flag(&self, name: &str) -> Option<bool> {
         serde_json::from_str(self.configured(name)?).ok()

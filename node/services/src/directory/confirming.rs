@@ -1,7 +1,7 @@
-//! What a source's word about a person changes in their account. Decides only.
+//! The changes that an identity source's response makes to a user's account. Decision logic only.
 //!
-//! These changes leave `updated` alone. Two authorities that hear the same news then write the same value, which is no
-//! conflict.
+//! These changes leave `updated` alone. Two authorities that receive the same response then write the same value, which
+//! is not a conflict.
 
 use std::collections::BTreeSet;
 
@@ -22,33 +22,33 @@ use storage::meta::GovernedKind;
 /// The most groups of a source that one account remembers. Active Directory allows 1,015.
 const MAX_GROUPS: usize = 1024;
 
-/// A confirmation is written again after this share of the offline period: daily by default.
+/// A confirmation is renewed this many times per offline period: daily by default.
 const RENEWALS: u32 = 14;
 
-/// What a source says about a person whom it accepts.
+/// A source's data about a user whom it accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutsidePerson {
     /// The source.
     pub source: SourceId,
-    /// The stable id there.
+    /// The stable id at the source.
     pub subject: String,
-    /// The log-in name there.
+    /// The log-in name at the source.
     pub login: String,
-    /// The mail address, or nothing.
+    /// The mail address, or empty.
     pub email: String,
-    /// The full name, or nothing.
+    /// The full name, or empty.
     pub real_name: String,
     /// All groups, as the source names them.
     pub groups: Vec<String>,
-    /// Whether one of them makes administrators.
+    /// Whether one of the groups grants administrator rights.
     pub administrator: bool,
     /// Changes whenever the password is set; 0 if the source does not say.
     pub password_mark: u64,
 }
 
 impl DirectoryDraft<'_> {
-    /// Creates or updates the account of a person whom their source accepts, and returns its name. `verifier` is that of a
-    /// password which the source accepted just now.
+    /// Creates or updates the account of a user whom their source accepts, and returns its name. `verifier` is that of
+    /// a password which the source accepted just now.
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`] for an unusable id or name, [`DirectoryError::Refused`] for a closed source.
@@ -106,11 +106,11 @@ impl DirectoryDraft<'_> {
         Ok(name)
     }
 
-    /// Ends everything that a person is logged in with, because their source refuses them. The account and its roles stay.
+    /// Ends all log-ins of a user whom their source refuses. The account and its roles stay.
     pub fn refuse_person(&mut self, old: &UserEntry, why: SourceRefusal) {
         let mut user = old.is.clone();
         let Some(outside) = user.outside.as_mut() else { return };
-        // The source's word stays noted, so that only administrators change an account that may administer again.
+        // The source's flag stays recorded, so that only administrators change an account that may administer again.
         user.administrator &= !outside.administrator;
         if outside.refused.replace(why).is_none() {
             self.drop_verifier(&old.name, &mut user);
@@ -118,7 +118,7 @@ impl DirectoryDraft<'_> {
         self.put_outside(&old.name, Some(&old.is), user);
     }
 
-    /// Forgets a kept password that the person's directory no longer accepts, and ends the log-ins made with it.
+    /// Forgets a stored password that the user's directory no longer accepts, and ends the log-ins made with it.
     pub fn forget_password(&mut self, old: &UserEntry) {
         if old.is.outside.is_some() && old.is.verifier.is_some() {
             let mut user = old.is.clone();
@@ -181,7 +181,7 @@ impl DirectoryDraft<'_> {
         }
     }
 
-    /// The keys of a person's groups. Of too many, those that are mapped come first.
+    /// The keys of a user's groups. If there are too many, mapped groups come first.
     fn group_keys(&self, person: &OutsidePerson) -> BTreeSet<OutsideGroupKey> {
         let keys: BTreeSet<_> = person.groups.iter().map(|name| group_key(person.source, name)).collect();
         let (mapped, others): (Vec<_>, Vec<_>) =
@@ -189,7 +189,7 @@ impl DirectoryDraft<'_> {
         mapped.into_iter().chain(others).take(MAX_GROUPS).collect()
     }
 
-    /// The name of a new account: the person's name at the source, or `NAME@SOURCE` if that is taken.
+    /// Picks the name of a new account: the user's name at the source, or `NAME@SOURCE` if that is taken.
     fn free_name(&self, person: &OutsidePerson) -> Result<String, DirectoryError> {
         self.check_room_for_user()?;
         let source = self.book.source_state(person.source).map_or("", |(name, _)| name);
@@ -205,7 +205,7 @@ impl DirectoryDraft<'_> {
     }
 }
 
-/// As many of the characters as fit into so many bytes.
+/// Truncates the characters to at most `bytes` bytes.
 fn shortened(characters: impl Iterator<Item = char>, bytes: usize) -> String {
     let mut text = String::new();
     for c in characters {

@@ -1,9 +1,9 @@
-//! Ids that two things have, settled: each gets one of its own. Decides only.
+//! Resolution of id conflicts: each item gets an id of its own. Decision logic only.
 //!
-//! No site that keeps to its block brings this about; one that was set back to an old copy, or is in other hands, may.
-//! Only the site whose block such an id is of settles it, so no two do at once. What referred to the id by number alone
-//! (memberships, places in groups, roles of members) is ended: nobody knows which of them it meant, and if the old id went
-//! on to be somebody's, a site that has not heard of this could still give them what is another's.
+//! A site that allocates from its own block causes no conflict; one that was restored from an old copy or is
+//! compromised may. Only the site that owns the id's block resolves it, so no two do at once. References by id alone
+//! (memberships, group members, roles of members) are removed: they are ambiguous, and if one item kept the old id, a
+//! site that has not received the resolution could still give it the other's rights.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,20 +20,20 @@ use super::register::{Numbered, Register};
 use super::{Directory, DirectoryError, TRIES};
 use storage::meta::GovernedKind;
 
-/// Most ids settled by one change.
+/// The most ids resolved by one change.
 const AT_ONCE: usize = 100;
 
-/// Kinds that are settled.
+/// The kinds whose conflicts are resolved.
 const KINDS: [IdOf; 5] = [IdOf::Project, IdOf::User, IdOf::Group, IdOf::Robot, IdOf::Item(RecordKind::ROLE)];
 
-/// Contested ids of this site's block, and who has them, the earliest first.
+/// Returns the conflicting ids in this site's block, each with its holders, earliest first.
 fn ours<K: Ord + Clone, T: Numbered>(book: &DirectorySnapshot, register: &Register<K, T>) -> Vec<(u32, Vec<Arc<T>>)> {
     let ours = register.contested().filter(|(id, _)| book.block().contains(*id)).take(AT_ONCE);
     ours.map(|(id, things)| (id, things.into_iter().cloned().collect())).collect()
 }
 
 impl DirectoryDraft<'_> {
-    /// Settles contested ids of this site's block; gives back how many.
+    /// Resolves id conflicts in this site's block, and returns their number.
     pub(super) fn settle(&mut self, of: IdOf) -> Result<usize, DirectoryError> {
         match of {
             IdOf::Project => self.settle_projects(),
@@ -41,7 +41,7 @@ impl DirectoryDraft<'_> {
             IdOf::Group => self.settle_groups(),
             IdOf::Robot => self.settle_robots(),
             IdOf::Item(RecordKind::ROLE) => self.settle_roles(),
-            // The first has rights over nothing, the others have their ids for keys.
+            // A member id confers no rights, and the other items use their ids as keys.
             IdOf::Member | IdOf::Item(_) => Ok(0),
         }
     }
@@ -50,7 +50,7 @@ impl DirectoryDraft<'_> {
         let contested = ours(self.book, &self.book.users);
         let mut groups: BTreeMap<Arc<str>, (&Group, Group)> = BTreeMap::new();
         for (old, people) in &contested {
-            // Every node knows its administrator by id; memberships give one who may do everything no more.
+            // Every node knows its administrator by id, and memberships add nothing to an administrator's rights.
             for user in people.iter().skip(usize::from(*old == USER_ADMIN)) {
                 let (id, generation) = (self.id(IdOf::User)?, user.is.generation + 1);
                 let is = User { id, generation, updated: self.now, ..user.is.clone() };
@@ -92,7 +92,7 @@ impl DirectoryDraft<'_> {
         Ok(contested.len())
     }
 
-    /// What a robot may do stands in its own record: the earlier keeps its id.
+    /// The earlier robot keeps its id, because a robot's rights are in its own record.
     fn settle_robots(&mut self) -> Result<usize, DirectoryError> {
         let contested = ours(self.book, &self.book.robots);
         for robot in contested.iter().flat_map(|(_, robots)| robots.iter().skip(1)) {
@@ -103,7 +103,7 @@ impl DirectoryDraft<'_> {
         Ok(contested.len())
     }
 
-    /// Nothing refers to a project by id: the earlier keeps it.
+    /// The earlier project keeps its id, because nothing refers to a project by id.
     fn settle_projects(&mut self) -> Result<usize, DirectoryError> {
         let contested = ours(self.book, &self.book.project_ids);
         for project in contested.iter().flat_map(|(_, projects)| projects.iter().skip(1)) {
@@ -119,8 +119,8 @@ impl DirectoryDraft<'_> {
 }
 
 impl Directory {
-    /// Gives new ids where two things have one of this site's block; gives back how many ids that were. Run at start, and
-    /// after records of others came.
+    /// Assigns new ids where two items share one from this site's block, and returns the number of such ids. Runs at
+    /// start, and after records from other sites arrive.
     pub async fn settle_ids(self: &Arc<Self>) -> Result<usize, DirectoryError> {
         let mut settled = 0;
         let is_ours =
@@ -129,7 +129,7 @@ impl Directory {
             return Ok(0);
         }
         for of in KINDS {
-            // A site that may not administer says what does not count: that is no reason to say it for ever.
+            // The writes of a site that may not administer have no effect, so the retries are bounded.
             for _ in 0..TRIES {
                 let some = self.change(&self.own_act("settle-ids"), |draft| draft.settle(of)).await?;
                 if some == 0 {
@@ -164,7 +164,7 @@ mod tests {
     }
 
     impl House {
-        /// Another site says this.
+        /// Applies a record as if from another site.
         fn hear(&self, kind: RecordKind, name: &str, value: Value) {
             let topic = self.directory.read(|book| DirectoryDraft::new(book, Timestamp(5)).mesh_wide(kind, name));
             self.directory.hear(topic, value);
@@ -188,7 +188,7 @@ mod tests {
         hamburg.person("root").await.unwrap();
         let (ann, ben) = (hamburg.person("ann").await.unwrap(), oslo.person("ben").await.unwrap());
         assert_eq!((ann, ben), (2, 3 * IdBlock::SIZE));
-        // What one hears of the other, or of a site that keeps to no block, is nothing to go on from.
+        // Ids from the other site, or from a site that ignores its block, do not advance the local counter.
         for (name, id) in [("ben", ben), ("eve", u32::MAX)] {
             hamburg.hear(RecordKind::USER, name, user(id, 9));
         }
@@ -210,7 +210,7 @@ mod tests {
             house.change(|draft| draft.add_member(&shop, &member(entity), 2)).await.unwrap();
         }
         assert_eq!(house.rights(ann).len(), 2);
-        // A group of the same id: whom the membership means is not known, so it means nobody.
+        // A group with the same id makes the membership ambiguous, so it applies to nobody.
         let created = Timestamp(9);
         house.hear(RecordKind::GROUP, "gang", Value::Group(Group { id: crew, created, ..Group::default() }));
         assert_eq!(house.rights(ann), [member(Entity::User(ann))]);

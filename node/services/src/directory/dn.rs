@@ -1,4 +1,4 @@
-//! Distinguished names (RFC 4514): one spelling for each, so that they can be compared.
+//! Normalization of distinguished names (RFC 4514), so that they can be compared.
 
 use protocol::record::governed::LdapDirectory;
 
@@ -52,13 +52,13 @@ pub fn is_attribute(name: &str) -> bool {
     (1..=128).contains(&name.len()) && name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
 }
 
-/// The one spelling of a distinguished name; `None` if the text is none.
+/// Returns the normal form of a distinguished name; `None` if the text is invalid.
 #[must_use]
 pub fn normal_dn(dn: &str) -> Option<String> {
     parts(dn).map(|parts| parts.join(","))
 }
 
-/// How many levels a name lies below a base; `None` if it lies elsewhere.
+/// Returns the number of levels that a name lies below a base; `None` if it lies elsewhere.
 #[must_use]
 pub fn depth_below(dn: &str, base: &str) -> Option<usize> {
     let (dn, base) = (parts(dn)?, parts(base)?);
@@ -70,7 +70,7 @@ pub(super) fn is_below(dn: &str, base: &str) -> bool {
     depth_below(dn, base).is_some()
 }
 
-/// Where the groups of a directory are searched: as it is set, or else in the whole domain of its people.
+/// Returns the search base for a directory's groups: the configured one, or else the whole domain of its users.
 #[must_use]
 pub fn group_base(directory: &LdapDirectory) -> String {
     if !directory.group_base_dn.is_empty() {

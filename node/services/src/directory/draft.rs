@@ -1,5 +1,5 @@
-//! A change while it is decided: what is said of which topic, what is told of it, which ids are given out. Reads the book
-//! and changes nothing.
+//! A change under construction: its topic writes, audit events and allocated ids. Reads the snapshot and changes
+//! nothing.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::DirectoryError;
 use super::book::DirectorySnapshot;
 use storage::meta::{Act, Amendment, EventDetail, GovernedChange, GovernedKind, Operation, Write, is_governed};
 
-/// Things with an id. Each kind counts for itself.
+/// A kind of item with ids. Each kind has its own counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "each is named as what it is")]
 pub enum IdOf {
@@ -34,7 +34,7 @@ impl IdOf {
         own.into_iter().chain(RecordKind::ALL.iter().copied().filter(is_item).map(Self::Item))
     }
 
-    /// The name of the local value that holds the last id this node gave out.
+    /// The name of the local value that holds the last id this node allocated.
     pub(super) fn local(self) -> String {
         format!("last-id.{}", self.kind())
     }
@@ -62,22 +62,22 @@ impl IdOf {
     }
 }
 
-/// A change while it is decided.
+/// A change under construction.
 #[derive(Debug)]
 pub struct DirectoryDraft<'b> {
-    /// What is in force.
+    /// The current state.
     pub(crate) book: &'b DirectorySnapshot,
-    /// Now.
+    /// The current time.
     pub now: Timestamp,
     writes: Vec<Write>,
     local: BTreeMap<String, Option<Vec<u8>>>,
     given: BTreeMap<IdOf, u32>,
-    /// How many new ids the change has.
+    /// The number of ids that the change allocates.
     pub(super) ids_taken: u32,
     tell: Vec<EventDetail>,
 }
 
-/// What something was and is, for the audit trail.
+/// An item's state before and after a change, for the audit log.
 #[derive(Debug)]
 pub(super) struct Told<'a, T> {
     pub(super) kind: GovernedKind,
@@ -100,7 +100,7 @@ impl<'b> DirectoryDraft<'b> {
         }
     }
 
-    /// The change; `None` when nothing is to be done.
+    /// Returns the change to commit; `None` if it is empty.
     pub(super) fn amend(self, due: Timestamp, act: Act) -> Option<Amendment> {
         if self.writes.is_empty() && self.local.is_empty() {
             return None;
@@ -111,7 +111,7 @@ impl<'b> DirectoryDraft<'b> {
         Some(Amendment { at: self.book.last(), writes: self.writes, local, tell: self.tell, due, act })
     }
 
-    /// A new id, of this site's block: other sites have blocks of their own, so no two give out the same.
+    /// Allocates an id from this site's block. Each site has its own block, so no two allocate the same id.
     pub(super) fn id(&mut self, of: IdOf) -> Result<u32, DirectoryError> {
         let block = self.book.block();
         let last = self.given.get(&of).copied().or_else(|| self.book.last_id(of));
@@ -132,13 +132,13 @@ impl<'b> DirectoryDraft<'b> {
         Topic { scope, kind, key: RecordKey::named(name) }
     }
 
-    /// Says something of a topic; of an account each part where it belongs.
+    /// Writes a topic's value. An account is split into its parts.
     pub(super) fn put(&mut self, topic: Topic, value: &Value) {
         let value = self.say_apart(&topic, value);
         self.writes.push(Write::Put(topic, value.encode()));
     }
 
-    /// Deletes a topic; of an account all parts.
+    /// Deletes a topic, and all parts if it is an account.
     pub(super) fn delete(&mut self, topic: Topic) {
         self.forget_apart(&topic);
         self.writes.push(Write::Delete(topic));
@@ -149,12 +149,12 @@ impl<'b> DirectoryDraft<'b> {
         self.writes.push(write);
     }
 
-    /// Keeps something for this node alone, or removes it.
+    /// Stores or removes a node-local value.
     pub(super) fn keep(&mut self, name: String, value: Option<Vec<u8>>) {
         self.local.insert(name, value);
     }
 
-    /// Tells of it. What it was and is stand there as JSON, without what is secret.
+    /// Adds an audit event with the old and new state as JSON, without secrets.
     pub(super) fn tell<T: Serialize>(&mut self, told: &Told<'_, T>) {
         let operation = match (told.before, told.after) {
             (None, _) => Operation::Create,
@@ -172,10 +172,11 @@ impl<'b> DirectoryDraft<'b> {
     }
 }
 
-/// Longest text of what something was or is.
+/// The maximum length of the old or new state in an audit event.
 const MAX_SHOWN: usize = 4096;
 
-/// As JSON, without secrets. Of what is too long the longest parts are left out, with a mark that says how long they were.
+/// Serializes a value as JSON, without secrets. If it is too long, its longest parts are replaced by a marker with
+/// their length.
 fn shown<T: Serialize>(value: &T) -> Option<String> {
     let mut value = serde_json::to_value(value).ok()?;
     if let Some(fields) = value.as_object_mut() {

@@ -1,4 +1,4 @@
-//! What the book holds of each thing, and what names an account for good.
+//! The snapshot's entry types, and the stamps that identify accounts.
 
 use std::sync::Arc;
 
@@ -16,59 +16,58 @@ use super::register::Numbered;
 pub struct ProjectEntry {
     /// Its name.
     pub name: ProjectName,
-    /// Where the records of what is in it stand.
+    /// The scope of the records of its content.
     pub scope: ScopeId,
-    /// What opens the binding of its name.
+    /// The nonce that opens the binding of its name.
     pub nonce: [u8; 16],
-    /// How it is set.
+    /// Its settings.
     pub settings: ProjectSettings,
-    /// How it stands for other registries, read from its settings once; `None`: it stands for itself.
+    /// Its proxy settings, parsed once; `None` if it is not a proxy project.
     pub proxied: Option<Arc<ProxySettings>>,
 }
 
-/// A person.
+/// A user.
 pub type UserEntry = Arc<NamedValue<User>>;
 /// A group.
 pub type GroupEntry = Arc<NamedValue<Group>>;
-/// A role that someone named.
+/// A custom role.
 pub type RoleEntry = Arc<NamedValue<CustomRole>>;
 /// A robot.
 pub type RobotEntry = Arc<ScopedValue<NamedValue<Robot>>>;
 /// A label.
 pub type LabelEntry = ScopedValue<Label>;
 
-/// Something and its name.
+/// A value with its name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NamedValue<T> {
     /// The name.
     pub name: Arc<str>,
-    /// What is in force of it.
+    /// The current value.
     pub is: T,
 }
 
-/// Something that belongs to a project, or to all.
+/// A value that belongs to a project or to the whole mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScopedValue<T> {
     /// The project's scope; `None`: the whole mesh.
     pub scope: Option<ScopeId>,
-    /// What is there.
+    /// The value.
     pub is: T,
 }
 
 impl NamedValue<User> {
-    /// Names this account in this generation, whatever others have its id: what was logged in stands as long as this
-    /// stays the same.
+    /// Identifies this account and generation, even if others share its id. Log-ins stay valid while it is unchanged.
     #[must_use]
     pub fn stamp(&self) -> u64 {
         let stamp = stamp(None, &self.name, self.is.created, self.is.generation);
-        // Two sites may have set passwords at once, both as the same generation: who showed the one that lost is out.
+        // Two sites may have set passwords concurrently with the same generation. Log-ins with the losing password end.
         let [a, b, c, d, e, f, g, h, ..] = self.is.verifier.unwrap_or_default();
         stamp ^ u64::from_be_bytes([a, b, c, d, e, f, g, h])
     }
 }
 
 impl ScopedValue<NamedValue<Robot>> {
-    /// Names this robot in this generation, whatever others have its id.
+    /// Identifies this robot and generation, even if others share its id.
     #[must_use]
     pub fn stamp(&self) -> u64 {
         stamp(self.scope, &self.is.name, self.is.is.created, self.is.is.generation)

@@ -1,17 +1,17 @@
-//! Regular expressions over names of repositories, as Harbor's filters have them.
+//! Regular expressions over repository names, as in Harbor's filters.
 //!
-//! Whoever administers a project writes them, and they are asked at each pull. So the machine made of one is bounded in
-//! size, and works in a time that grows with the length of the name alone; nothing looks back.
+//! Project administrators write them, and they are evaluated at each pull. So the compiled automaton is bounded in
+//! size, and its running time grows only with the length of the name; there is no backtracking.
 
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use regex_automata::nfa::thompson::{self, WhichCaptures};
 use regex_automata::util::syntax;
 
-/// Longest text of one.
+/// The maximum length of an expression.
 const MAX_TEXT: usize = 1024;
-/// Most bytes of the machine made of it.
+/// The maximum size of the automaton in bytes.
 const MAX_MACHINE: usize = 64 * 1024;
-/// How deep groups may stand in each other.
+/// The maximum nesting depth of groups.
 const MAX_DEPTH: u32 = 32;
 
 /// A regular expression that a whole name has to match.
@@ -30,19 +30,19 @@ impl PartialEq for Expression {
 impl Eq for Expression {}
 
 impl Expression {
-    /// Reads an expression.
+    /// Parses an expression.
     ///
     /// # Errors
-    /// What is wrong with it, for people.
+    /// A message for the user.
     pub fn read(text: &str) -> Result<Self, String> {
         if text.len() > MAX_TEXT {
             return Err(format!("a regular expression may have at most {MAX_TEXT} bytes"));
         }
         if text.contains("**") {
-            // It would be taken, and match nothing that its author meant.
+            // It would compile, but not match what its author meant.
             return Err("** is doublestar syntax: in a regular expression, use .* to match anything".into());
         }
-        // Alone first: `a)|(b` is none, and would be one within the group.
+        // Compile it alone first: `a)|(b` is invalid, but would be valid inside the group.
         let alone = compile(text);
         let machine = alone.and_then(|_| compile(&format!("^(?:{text})$")));
         let machine = machine.map_err(|error| format!("invalid regular expression: {error}"))?;
@@ -62,7 +62,7 @@ fn compile(text: &str) -> Result<PikeVM, String> {
     let machine =
         thompson::Config::new().utf8(false).nfa_size_limit(Some(MAX_MACHINE)).which_captures(WhichCaptures::None);
     PikeVM::builder().syntax(syntax).thompson(machine).build(text).map_err(|error| {
-        // The cause says what and where; several lines of it are a picture.
+        // The cause has the reason and position; some of its lines are a diagram.
         let cause = std::error::Error::source(&error).map(ToString::to_string).unwrap_or_else(|| error.to_string());
         cause.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
     })

@@ -1,4 +1,5 @@
-//! Each party's share of this site's ids, which are never used again. State: how many each party has taken today.
+//! Each tenant's daily quota of this site's ids, which are never reused. State: the number that each tenant has taken
+//! today.
 
 use std::collections::HashMap;
 use std::sync::PoisonError;
@@ -10,19 +11,19 @@ use storage::meta::Act;
 
 use super::{Directory, DirectoryError, DirectorySnapshot, ProjectEntry};
 
-/// How robots' names begin unless it is set otherwise.
+/// The default prefix of robot names.
 pub const ROBOT_PREFIX: &str = "robot$";
 
-/// The ids that one party takes in a day: a project full of members, and a hundredth of a site's ids of one kind.
+/// The ids that one tenant may take in a day: a project full of members, and a hundredth of a site's ids of one kind.
 pub(super) const IDS_A_DAY: u32 = 10_000;
 const DAY_MILLIS: u64 = 24 * 60 * 60 * 1000;
 
-/// A day, and the counts of the parties that took ids on it.
+/// A day, and the number of ids that each tenant took on it.
 #[derive(Debug, Default)]
 pub(super) struct IdShares(Mutex<(u64, HashMap<Party, u32>)>);
 
 impl DirectorySnapshot {
-    /// How robots' names begin.
+    /// The prefix of robot names.
     #[must_use]
     pub fn robot_prefix(&self) -> String {
         self.configured_text("robot_name_prefix").filter(|text| !text.is_empty()).unwrap_or_else(|| ROBOT_PREFIX.into())
@@ -34,20 +35,20 @@ impl DirectorySnapshot {
         self.robot_of(name.strip_prefix(&self.robot_prefix())?)
     }
 
-    /// The share that a project's robots and webhooks use.
+    /// The tenant that a project's robots and webhooks are charged to.
     #[must_use]
     pub fn party_of_project(&self, project: &ProjectEntry) -> Party {
         let owner = self.owner_of(project).filter(|owner| !owner.is.administrator);
         owner.map_or(Party::Project(project.scope), |owner| Party::RobotsOf(owner.is.id))
     }
 
-    /// Whose share of ids an act uses. The node and administrators have no limit, nor do system robots, which provision
-    /// whole companies.
+    /// Returns the tenant charged for an action's ids. The node and administrators have no limit, nor do system robots,
+    /// which provision whole companies.
     pub(super) fn party_of_act(&self, act: &Act) -> Option<Party> {
         if &*act.actor == "anonymous" {
             return act.via.address.map(client_network).map(Party::Address);
         }
-        // People come first: under some prefixes they can be called like a system robot.
+        // Users come first: under some prefixes a user can have the name of a system robot.
         if let Some(user) = self.user(&act.actor) {
             return (!user.is.administrator).then_some(Party::User(user.is.id));
         }
@@ -56,10 +57,10 @@ impl DirectorySnapshot {
 }
 
 impl Directory {
-    /// Counts ids against a party's share of the day.
+    /// Charges ids against a tenant's daily quota.
     ///
     /// # Errors
-    /// [`DirectoryError::IdShareUsed`]; then nothing is counted.
+    /// [`DirectoryError::IdShareUsed`]; then nothing is charged.
     pub fn charge_ids(&self, party: Party, now: Timestamp, ids: u32) -> Result<(), DirectoryError> {
         let (mut today, day) = (self.id_shares.0.lock().unwrap_or_else(PoisonError::into_inner), now.0 / DAY_MILLIS);
         if today.0 < day || today.0 > day + 1 {

@@ -1,5 +1,5 @@
-//! Which manifests have which labels: what is in force of it, and what may be changed about it. Decides only; the book owns
-//! the [`Labelled`].
+//! The assignment of labels to manifests, and the rules for changing it. Decision logic only; the snapshot owns the
+//! [`Labelled`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use storage::meta::GovernedKind;
 
 /// Most labels on one manifest.
 pub const MAX_ON_ONE: usize = 100;
-/// Most labels on the manifests of a project, all told. They are held in memory, some hundred bytes each.
+/// The most label assignments in a project. They are held in memory, a few hundred bytes each.
 pub const MAX_IN_PROJECT: usize = 100_000;
 
-/// Which manifests have which labels.
+/// The labels assigned to manifests.
 #[derive(Clone, Debug, Default)]
 pub struct Labelled {
     on: BTreeMap<ScopeId, Arc<Labels>>,
@@ -73,7 +73,7 @@ impl Labelled {
         of.flat_map(|(repository, digest, ids)| ids.iter().map(move |id| (repository, digest, *id)))
     }
 
-    /// Where a label is in the scopes that are `open`: at most `most` places of it.
+    /// Returns at most `most` assignments of a label in the scopes that are `open`.
     fn places(&self, label: u32, open: impl Fn(&ScopeId) -> bool, most: usize) -> Vec<(ScopeId, LabelAssignmentKey)> {
         let all = self
             .on
@@ -91,7 +91,7 @@ impl Labelled {
 }
 
 impl DirectoryDraft<'_> {
-    /// Puts a label on a manifest. That the manifest is there is the caller's to know.
+    /// Puts a label on a manifest. The caller checks that the manifest exists.
     ///
     /// # Errors
     /// [`DirectoryError::Absent`]: the project, or the label, also when it is another project's;
@@ -140,7 +140,7 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 
-    /// Takes all labels off a manifest that was deleted. Nothing is told: the delete was.
+    /// Removes all labels from a deleted manifest. Writes no audit event, because the delete had one.
     pub fn forget_labels_of(&mut self, repository: &RepositoryName, digest: &Digest) {
         let Some(scope) = self.book.project(&repository.project()).map(|project| project.scope) else { return };
         for label in self.book.labelled().on(scope, repository, digest) {
@@ -149,10 +149,10 @@ impl DirectoryDraft<'_> {
         }
     }
 
-    /// Takes a label that goes off the manifests it is on, at most `most`; gives back how many.
+    /// Removes at most `most` assignments of a label that is being deleted, and returns their number.
     pub fn forget_places_of(&mut self, label: u32, most: usize) -> usize {
         let places = {
-            // Nothing is said in a project that is closed: asked again and again, its places would never end.
+            // Nothing is written in a closed project, so repeated calls would never exhaust its assignments.
             let open = |scope: &ScopeId| self.book.project_of(scope).is_some();
             self.book.labelled().places(label, open, most)
         };

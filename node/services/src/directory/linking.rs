@@ -1,4 +1,4 @@
-//! Moving an account or a group to another source. It keeps its id, and so its roles. Decides only.
+//! Moving an account or a group to another source. It keeps its id, and so its roles. Decision logic only.
 
 use std::collections::BTreeSet;
 
@@ -10,22 +10,23 @@ use super::people::{MAX_TEXT, USER_ADMIN, verifier_name};
 use super::sources::{LDAP_GROUP, LOCAL_GROUP, OIDC_GROUP, group_key};
 use super::{DirectoryError, UserEntry, Wording};
 
-/// The person at a source to whom an account is to belong.
+/// The user at a source to whom an account is to be linked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountLink {
     /// The source.
     pub source: SourceId,
-    /// The stable id there. Empty: the first person whom the source confirms under `login`.
+    /// The stable id at the source. Empty: the first user whom the source confirms under `login`.
     pub subject: String,
-    /// The log-in name there.
+    /// The log-in name at the source.
     pub login: String,
 }
 
 impl DirectoryDraft<'_> {
-    /// Gives an account to a person at a source. Its password, its keys and its log-ins end.
+    /// Links an account to a user at a source. Its password, its keys and its log-ins end.
     ///
     /// # Errors
-    /// [`DirectoryError::Refused`] for the built-in administrator, [`DirectoryError::Exists`] if the person has an account.
+    /// [`DirectoryError::Refused`] for the built-in administrator, [`DirectoryError::Exists`] if the user has an
+    /// account.
     pub fn link_user(&mut self, id: u32, link: &AccountLink) -> Result<(), DirectoryError> {
         let AccountLink { source, subject, login } = link.clone();
         if id == USER_ADMIN {
@@ -80,7 +81,7 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 
-    /// An account without its password, and without what its source gave it.
+    /// Returns an account without its password and without the data from its source.
     fn detached(&mut self, old: &UserEntry) -> User {
         let mut user = User { updated: self.now, ..old.is.clone() };
         user.administrator &= !user.outside.take().is_some_and(|outside| outside.administrator);

@@ -1,8 +1,8 @@
-//! At which sites a person logs in, where that does not follow from the roles they have. Decides only; the book owns
-//! what is said.
+//! Explicit lists of the sites at which a user may log in, overriding what follows from their roles. Decision logic
+//! only; the snapshot owns the lists.
 //!
-//! It stands beside the account, as a setting of the whole mesh: sites of earlier versions read accounts as they did,
-//! and go by the default.
+//! A list is stored beside the account as a mesh-wide setting, so sites of earlier versions can still read accounts,
+//! and apply the default.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,38 +19,37 @@ use super::draft::{DirectoryDraft, Told};
 use super::{DirectoryError, UserEntry};
 use storage::meta::GovernedKind;
 
-/// What the names of these settings begin with. There is a `/` in no other, and in the name of no user.
+/// The prefix of these settings' names. No other setting and no user name contains a `/`.
 const PREFIX: &str = "login_at/";
 
-/// Most sites and labels that are named of one person.
+/// The most sites and labels listed for one user.
 const MOST: usize = 32;
 
-/// Longest name of a site, of a label, and of its value: as the mesh has them.
+/// The maximum length of a site name, a label and its value, as in the mesh.
 const MAX_WORD: usize = 63;
 
-/// Some sites: by their names, and by labels they have, `NAME=VALUE`. A site is one of them when any of this is true of
-/// it.
+/// A set of sites, selected by name or by label (`NAME=VALUE`). A site matches if any entry does.
 pub type SiteSelector = BTreeSet<String>;
 
-/// What is said of a person.
+/// The setting of one user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct LoginAt {
-    /// When the account was made: a name may have been another's before.
+    /// The account's creation time, because the name may have belonged to another account before.
     created: Timestamp,
     sites: SiteSelector,
 }
 
-/// What is said of people, by their names; `None`: something that this version can't read.
+/// The settings by user name; `None` for one that this version can't parse.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Logins(BTreeMap<Arc<str>, Option<LoginAt>>);
 
 impl Logins {
-    /// The person whom a setting of this name is about.
+    /// Returns the user to whom a setting of this name applies.
     pub(super) fn whose(setting: &str) -> Option<&str> {
         setting.strip_prefix(PREFIX)
     }
 
-    /// Takes in what is in force of a person.
+    /// Applies the current setting of a user.
     pub(super) fn take(&mut self, name: &str, value: Option<Value>) {
         let Some(Value::Configured(SettingValue { value })) = value else {
             self.0.remove(name);
@@ -62,18 +61,18 @@ impl Logins {
 }
 
 impl DirectorySnapshot {
-    /// The sites at which a person logs in; `None`: nothing is said of it, so it follows from their roles.
+    /// The sites at which a user may log in; `None` if unset, so that it follows from their roles.
     #[must_use]
     pub fn login_at(&self, user: &UserEntry) -> Option<&SiteSelector> {
         static NOWHERE: SiteSelector = SiteSelector::new();
         match self.logins.0.get(&user.name)? {
             Some(said) => Some(&said.sites).filter(|_| said.created == user.is.created),
-            // The stricter, until this site has the version that knows.
+            // Use the stricter choice until this site runs a version that can parse it.
             None => Some(&NOWHERE),
         }
     }
 
-    /// The people of whom it is said where they log in.
+    /// The users with an explicit list of sites.
     pub(super) fn told_where(&self) -> impl Iterator<Item = (&UserEntry, &SiteSelector)> {
         let users = self.logins.0.keys().filter_map(|name| self.user(name));
         users.filter_map(|user| Some((user, self.login_at(user)?)))
@@ -81,8 +80,9 @@ impl DirectorySnapshot {
 }
 
 impl DirectoryDraft<'_> {
-    /// Says at which sites a person logs in, beside those that administer the mesh; with none, it follows from their
-    /// roles again. Unless there are only more of them than before, all log-ins end: some may have been elsewhere.
+    /// Sets the sites at which a user may log in, besides those that administer the mesh. An empty set restores the
+    /// default, which follows from their roles. Unless sites are only added, all log-ins end, because some may have
+    /// been at other sites.
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`], [`DirectoryError::Absent`].
@@ -114,7 +114,7 @@ impl DirectoryDraft<'_> {
         self.end_log_ins(id)
     }
 
-    /// Forgets where a person logged in whose account ends.
+    /// Removes the setting of a deleted account.
     pub(super) fn forget_login_at(&mut self, name: &str) {
         if self.book.logins.0.contains_key(name) {
             self.delete(self.login_topic(name));

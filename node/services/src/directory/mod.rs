@@ -2,8 +2,8 @@
 //!
 //! Records are the source of truth, and the store keeps each object's current state as an entry. The [`Directory`]
 //! holds all entries in memory in one [`DirectorySnapshot`], so a permission check reads no disk. A change is computed
-//! from the book ([`DirectoryDraft`]), committed only if nothing changed meanwhile, and applied to the book before the
-//! caller gets the result: once disabling an account has succeeded, the account can't log in.
+//! from the snapshot ([`DirectoryDraft`]), committed only if nothing changed meanwhile, and applied to the snapshot
+//! before the caller gets the result: once disabling an account has succeeded, the account can't log in.
 
 mod access_keys;
 mod apart;
@@ -92,25 +92,25 @@ pub const BUILT_IN_SCANNER: u32 = 1;
 /// Most entries read at once.
 const PAGE: usize = 4096;
 
-/// How often a change is decided again because another came first.
+/// The most attempts of a change that conflicts with concurrent ones.
 const TRIES: usize = 16;
 
-/// Why something about who may do what was not changed.
+/// The reason that a change to the directory failed.
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
-    /// There is no such thing.
+    /// The item does not exist.
     #[error("there is no such {0}")]
     Absent(&'static str),
-    /// One like it is there already.
+    /// The item exists already.
     #[error("{0} already exists")]
     Exists(String),
-    /// What was asked for makes no sense.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// It may not be done, whoever asks.
+    /// The change is not allowed for any caller.
     #[error("{0}")]
     Refused(String),
-    /// What this site says of it would not count.
+    /// This site's records of the change would not be accepted.
     #[error(
         "this site may not administer the mesh, so nothing was changed: make the change at an authority (`portolan \
          mesh sites` shows them)"
@@ -119,16 +119,16 @@ pub enum DirectoryError {
     /// The project has repositories.
     #[error("the project holds {0} repositories: delete them first")]
     Full(u64),
-    /// Something else needs it.
+    /// Another item depends on it.
     #[error("{0}")]
     InUse(String),
-    /// Others changed it again and again meanwhile.
+    /// Concurrent changes won every attempt.
     #[error("another change was made at the same time: try again")]
     Contended,
-    /// The caller has taken its share of ids.
+    /// The caller has used up its quota of ids.
     #[error("you have created {} objects today: try again tomorrow, or ask an administrator", id_shares::IDS_A_DAY)]
     IdShareUsed,
-    /// The store.
+    /// The store failed.
     #[error(transparent)]
     Meta(#[from] MetaError),
 }
@@ -138,7 +138,7 @@ pub enum DirectoryError {
 pub struct Directory {
     store: Arc<Store>,
     book: CurrentSnapshot,
-    /// One change at a time: they would only make each other decide again.
+    /// Serializes changes, which would otherwise force each other to retry.
     turn: tokio::sync::Mutex<()>,
     id_shares: id_shares::IdShares,
     changes: tokio::sync::watch::Sender<()>,
@@ -146,14 +146,13 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Reads everything that is in force. Changes run in `scope`, so that one whose caller goes away is in the book all
-    /// the same.
+    /// Loads the current state. Changes run in `scope`, so that one reaches the snapshot even if its caller is dropped.
     pub async fn open(store: Arc<Store>, scope: TaskScope) -> Result<Arc<Self>, MetaError> {
         let block = store.meta().membership().ids();
         Self::giving(block, store, scope).await
     }
 
-    /// The same at a site that gives out ids of this block.
+    /// The same for a site that allocates ids from this block.
     async fn giving(block: IdBlock, store: Arc<Store>, scope: TaskScope) -> Result<Arc<Self>, MetaError> {
         let mesh = MeshId::of(&store.meta().membership().root);
         let mut book = DirectorySnapshot::new(mesh).giving(block);
@@ -174,13 +173,13 @@ impl Directory {
         self.read(ask)
     }
 
-    /// Looks something up. `ask` must not wait. The HTTP server reads through `policy::VisibleDirectory` instead.
+    /// Reads the snapshot. `ask` must not block. The HTTP server reads through `policy::VisibleDirectory` instead.
     pub(crate) fn read<T>(&self, ask: impl FnOnce(&DirectorySnapshot) -> T) -> T {
         let book = self.book.get();
         ask(&book)
     }
 
-    /// Takes in what changed since, by this node's changes or by records of others.
+    /// Applies new entries, from this node's changes or from other sites' records.
     pub async fn refresh(&self) -> Result<(), MetaError> {
         loop {
             let last = self.read(DirectorySnapshot::last);
@@ -197,23 +196,22 @@ impl Directory {
 
     fn take_in(&self, entries: Vec<storage::meta::entry::TopicEntry>) {
         self.book.update(|book| {
-            // Another refresh may have been faster, and have had newer ones.
+            // A concurrent refresh may already have applied newer entries.
             let known = book.last();
             book.take_all(entries.into_iter().filter(|entry| entry.at > known));
         });
         self.changes.send_replace(());
     }
 
-    /// A signal of each change that has been taken in.
+    /// Subscribes to a signal for each applied change.
     pub(crate) fn changes(&self) -> tokio::sync::watch::Receiver<()> {
         self.changes.subscribe()
     }
 
-    /// Changes something: `decide` says what, on the book as it is then. It is asked again when something else changed
-    /// meanwhile.
+    /// Commits the change that `decide` drafts from the current snapshot. It is called again after a concurrent change.
     ///
     /// # Errors
-    /// What `decide` says, and [`DirectoryError`]; then nothing was changed.
+    /// The error of `decide`, or [`DirectoryError`]; then nothing was changed.
     pub async fn change<T, E: From<DirectoryError>>(
         self: &Arc<Self>,
         act: &Act,
@@ -225,7 +223,7 @@ impl Directory {
         self.settle(act, decide).await
     }
 
-    /// [`Directory::change`], also at a site that is no authority. There `decide` must write no record.
+    /// [`Directory::change`], also at a site that is not an authority. There `decide` must write no record.
     pub(crate) async fn settle<T, E: From<DirectoryError>>(
         self: &Arc<Self>,
         act: &Act,
@@ -266,15 +264,15 @@ impl Directory {
         own == RecordId::NONE || trust.allows(&own, GrantAction::Administer, &ScopeId::mesh_wide(trust.mesh()), None)
     }
 
-    /// What `decide` would say now, and nothing is changed: for what should be refused before it costs something.
+    /// Runs `decide` as a dry run, to reject a request before it costs anything.
     ///
     /// # Errors
-    /// What `decide` says.
+    /// The error of `decide`.
     pub fn consider<T, E>(&self, decide: impl FnOnce(&mut DirectoryDraft<'_>) -> Result<T, E>) -> Result<T, E> {
         self.read(|book| decide(&mut DirectoryDraft::new(book, self.store.now())))
     }
 
-    /// Sees to it that the project is there that holds names of one component and that anyone may pull from.
+    /// Ensures that the public project for names of one component exists.
     pub async fn make_library(self: &Arc<Self>, entropy: &dyn Entropy) -> Result<(), DirectoryError> {
         let name = ProjectName::library();
         if self.read(|book| book.project(&name).is_some()) {
@@ -291,17 +289,18 @@ impl Directory {
         }
     }
 
-    /// What the node does by itself.
+    /// The audit context of the node's own actions.
     pub(crate) fn own_act(&self, request: &str) -> Act {
         Act { actor: "portolan".into(), at: self.store.now(), request: request.into(), via: ActorOrigin::default() }
     }
 
-    /// What a source does. The audit log names it as the one who changed an account; no account has a slash in its name.
+    /// The audit context of an identity source's changes to accounts. It names the source as the actor; no account has
+    /// a slash in its name.
     pub(crate) fn source_act(&self, source: protocol::record::governed::SourceId) -> Act {
         Act { actor: self.read(|book| book.source_label(source)).into(), ..self.own_act("identity") }
     }
 
-    /// What a node governed, with a key for each of its projects to be made elsewhere: for what joins with what it has.
+    /// Loads a node's state before it joins with its data, and generates a nonce for recreating each of its projects.
     pub async fn before(meta: &dyn MetaStore, entropy: &dyn Entropy) -> Result<DirectoryBeforeJoin, MetaError> {
         let mut book = DirectorySnapshot::new(MeshId::of(&meta.membership().root));
         loop {
@@ -327,13 +326,13 @@ impl Directory {
         Ok(DirectoryBeforeJoin { book, verifiers, nonces })
     }
 
-    /// Where the records are.
+    /// The store that holds the records.
     #[cfg(any(test, feature = "testing"))]
     pub fn store(&self) -> &Store {
         &self.store
     }
 
-    /// Takes in what another site is said to have said.
+    /// Applies a value as if it came from another site.
     #[cfg(any(test, feature = "testing"))]
     pub fn hear(&self, topic: protocol::view::Topic, value: protocol::record::value::Value) {
         self.book.update(|book| {
@@ -357,8 +356,8 @@ impl Directory {
         Ok(amended)
     }
 
-    /// What this node keeps of a person's password; `None`: nobody can log in by one, for another was set elsewhere and
-    /// how that is checked is not here (yet).
+    /// Returns this node's verifier for a user's password. `None`: no password log-in is possible, because a new
+    /// password was set elsewhere and its verifier is not here (yet).
     pub async fn verifier(&self, user: &UserEntry) -> Result<Option<Vec<u8>>, MetaError> {
         let kept = self.store.meta().local(verifier_name(&user.name, &user.is)).await?;
         Ok(kept.filter(|kept| user.is.is_checked_by(kept)))

@@ -1,10 +1,10 @@
-//! Which characters a name takes that people know others by: none that are not seen, and no letters that pass for those of
-//! another script (Unicode UTS 39). Pure.
+//! Character rules for names that identify users to others: no invisible characters, and no letters confusable with
+//! those of another script (Unicode UTS 39). Pure.
 
 use unicode_security::general_security_profile::IdentifierType;
 use unicode_security::{GeneralSecurityProfile, MixedScript, RestrictionLevel, RestrictionLevelDetection, skeleton};
 
-/// What is no character, is not seen, or is another way to write a letter. ASCII is the caller's to judge.
+/// Returns the first character that is invalid, invisible or a variant form of a letter. The caller checks ASCII.
 pub(super) fn hidden(text: &str) -> Option<char> {
     text.chars().filter(|c| !c.is_ascii()).find(|c| match c.identifier_type() {
         None
@@ -24,14 +24,14 @@ pub(super) fn hidden(text: &str) -> Option<char> {
             | IdentifierType::Inclusion
             | IdentifierType::Recommended,
         ) => {
-            // Blanks that count as letters or symbols, and the joiners, which are not seen where they join nothing.
+            // Blanks that count as letters or symbols, and the joiners, which are invisible where they join nothing.
             c.is_whitespace() || matches!(c, '\u{200c}' | '\u{200d}' | '\u{2800}' | '\u{3164}' | '\u{ffa0}')
         }
     })
 }
 
-/// The first letter that does not go with those before it: of a script with which nobody mixes them but to deceive. Latin
-/// letters go with Chinese, Japanese and Korean ones and most others, not with Greek or Cyrillic.
+/// Returns the first letter whose script is mixed with the preceding ones only to deceive. Latin may be mixed with
+/// Chinese, Japanese, Korean and most other scripts, but not with Greek or Cyrillic.
 pub(super) fn foreign(text: &str) -> Option<char> {
     let letters: String = text.chars().filter(|c| !c.is_ascii() || c.is_ascii_alphanumeric()).collect();
     if letters.is_single_script() || letters.check_restriction_level(RestrictionLevel::ModeratelyRestrictive) {
@@ -41,12 +41,12 @@ pub(super) fn foreign(text: &str) -> Option<char> {
     ends.filter(|(end, _)| !letters[..*end].is_single_script()).map(|(_, c)| c).next()
 }
 
-/// How a name looks: two that look alike have the same.
+/// Returns a name's skeleton, which is equal for confusable names.
 pub(super) fn looks(text: &str) -> String {
     skeleton(&text.to_lowercase()).collect()
 }
 
-/// A character as a refusal names it: seen or not.
+/// Formats a character, visible or not, for an error message.
 pub(super) fn shown(c: char) -> String {
     format!("U+{:04X}", u32::from(c))
 }

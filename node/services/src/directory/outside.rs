@@ -1,4 +1,4 @@
-//! People and groups from identity sources: how they are found, and whether they may log in. State: the book owns one
+//! Lookup of users and groups from identity sources, and whether they may log in. State: the snapshot owns one
 //! [`OutsideIndex`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use protocol::record::value::Value;
 use super::book::DirectorySnapshot;
 use super::entry::{GroupEntry, UserEntry};
 
-/// The setting that says how long a confirmation by a source counts.
+/// The setting for how long a confirmation by a source is valid.
 pub const OFFLINE_SETTING: &str = "login_offline_seconds";
 /// Its default: 14 days.
 pub const OFFLINE_SECONDS: i64 = 14 * 24 * 3600;
@@ -20,7 +20,7 @@ pub const OFFLINE_SECONDS: i64 = 14 * 24 * 3600;
 /// Names of accounts or groups under a key.
 type Names<K> = Arc<BTreeSet<(K, Arc<str>)>>;
 
-/// The accounts and groups of sources, by what the sources call them.
+/// The accounts and groups of sources, indexed by their identifiers at the source.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OutsideIndex {
     subjects: Names<(SourceId, String)>,
@@ -79,24 +79,24 @@ pub struct DirectoryLogin {
     pub directory: Option<u32>,
     /// The name in the directory.
     pub login: String,
-    /// The account that has this name so far.
+    /// The account that currently has this name.
     pub user: Option<UserEntry>,
 }
 
 impl DirectorySnapshot {
-    /// The account of the person with this stable id. Of several, which only concurrent first log-ins leave, the oldest.
+    /// The account of the user with this stable id. If concurrent first log-ins left several, the oldest.
     #[must_use]
     pub fn person_of(&self, source: SourceId, subject: &str) -> Option<&UserEntry> {
         let names = under(&self.outside.subjects, (source, subject.to_owned())).filter(|_| !subject.is_empty());
         names.filter_map(|name| self.user(name)).min_by_key(|user| user.is.created)
     }
 
-    /// The accounts whose people log in at a source with this name.
+    /// The accounts that have this log-in name at a source.
     pub fn people_called(&self, source: SourceId, login: &str) -> impl Iterator<Item = &UserEntry> {
         under(&self.outside.logins, (source, login.to_lowercase())).filter_map(|name| self.user(name))
     }
 
-    /// The account that a confirmed person gets: their own, or one that was linked to their name and waits for them.
+    /// The account that a confirmed user gets: their own, or an unclaimed one that was linked to their name.
     #[must_use]
     pub fn account_for(&self, source: SourceId, subject: &str, login: &str) -> Option<&UserEntry> {
         let waits = |user: &&UserEntry| {
@@ -117,7 +117,7 @@ impl DirectorySnapshot {
         under(&self.outside.groups, key).filter_map(|name| self.group(name))
     }
 
-    /// The groups that a person is in because their source says so.
+    /// The groups that a user is in according to their source.
     pub fn outside_groups_of<'b>(&'b self, user: &'b User) -> impl Iterator<Item = &'b GroupEntry> {
         user.outside.iter().flat_map(|outside| &outside.groups).flat_map(|key| self.groups_mapped_to(*key))
     }
@@ -135,46 +135,47 @@ impl DirectorySnapshot {
         members
     }
 
-    /// Whether a person can't use their account: it is disabled, their source refuses them, or the source is closed.
+    /// Whether a user is locked out: the account is disabled, their source refuses them, or the source is closed.
     #[must_use]
     pub fn is_shut_out(&self, user: &User) -> bool {
         user.disabled || user.outside.as_ref().is_some_and(|it| it.refused.is_some() || !self.is_source_open(it.source))
     }
 
-    /// How long a confirmation by a source counts.
+    /// The time for which a confirmation by a source is valid.
     #[must_use]
     pub fn offline_period(&self) -> Duration {
         let seconds = self.configured_number(OFFLINE_SETTING).unwrap_or(OFFLINE_SECONDS);
         Duration::from_secs(u64::try_from(seconds).unwrap_or_default())
     }
 
-    /// When a person's source last confirmed them.
+    /// The times at which a user's source last confirmed them.
     #[must_use]
     pub fn confirmation(&self, user: &UserEntry) -> Option<&PersonConfirmation> {
         self.outside.confirmations.get(&user.name).filter(|confirmation| confirmation.created == user.is.created)
     }
 
-    /// Whether a person is local, or was confirmed by their source within the offline period.
+    /// Whether a user is local, or was confirmed by their source within the offline period.
     #[must_use]
     pub fn is_confirmed(&self, user: &UserEntry, now: Timestamp) -> bool {
         user.is.outside.is_none()
             || self.confirmation(user).is_some_and(|at| now.since(at.person) < self.offline_period())
     }
 
-    /// Until when a person's kept password counts while their directory is away; `None`: none is kept.
+    /// The time until which a user's stored password is valid while their directory is unreachable; `None` if none is
+    /// stored.
     #[must_use]
     pub fn password_kept_until(&self, user: &UserEntry) -> Option<Timestamp> {
         let confirmation = self.confirmation(user).filter(|_| user.is.outside.is_some() && user.is.verifier.is_some());
         confirmation.map(|at| at.password.plus(self.offline_period()))
     }
 
-    /// The directory's log-in that a typed name stands for. `None`: no directory may see the password, because the name is
-    /// that of another source's account, or there is no directory.
+    /// Resolves a typed name to a directory log-in. `None`: no directory may see the password, because the name is that
+    /// of another source's account, or there is no directory.
     #[must_use]
     pub fn directory_login(&self, typed: &str) -> Option<DirectoryLogin> {
         let open = || self.ldap_directories().filter(|directory| !directory.disabled);
         open().next()?;
-        // A name that passed to another person means the newer account.
+        // A name that passed to another user means the newer account.
         let holder = |id: u32, login: &str| {
             let rank = |user: &&UserEntry| (!self.is_shut_out(&user.is), user.is.created);
             self.people_called(SourceId::Ldap(id), login).max_by_key(rank).cloned()

@@ -1,4 +1,4 @@
-//! People, groups and memberships: what may be changed about them. Decides only.
+//! The rules for changing users, groups and memberships. Decision logic only.
 
 use std::collections::BTreeSet;
 
@@ -17,38 +17,38 @@ use storage::meta::GovernedKind;
 /// The id of the administrator that every node has.
 pub const USER_ADMIN: u32 = 1;
 
-/// Most bytes of a name or a line about a person, as Harbor has it.
+/// The maximum length in bytes of a user's name or profile field, as in Harbor.
 pub(super) const MAX_TEXT: usize = 255;
-/// Most groups, members of a group, and people this node keeps in memory.
+/// The most groups, members of a group, and users that this node keeps in memory.
 const MAX_PEOPLE: usize = 200_000;
 
-/// Names under which the audit log tells of what nobody with an account did, and uploads know who began them.
+/// The names that stand for actors without an account, in the audit log and as owners of uploads.
 const RESERVED: [&str; 3] = ["anonymous", "operator", "portolan"];
 
 /// `:` would end the name in basic authentication, `$` and `+` make robots' names.
 pub(super) const FORBIDDEN_IN_NAMES: &str = ",~#\"'%\\/:*?<>|$+ ";
 
-/// What is known of a person.
+/// A user's profile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Profile {
-    /// Where to reach the person.
+    /// The mail address.
     pub email: String,
-    /// What the person is called.
+    /// The full name.
     pub real_name: String,
     /// Free text.
     pub comment: String,
 }
 
-/// How the names begin under which this node keeps how passwords are checked.
+/// The prefix of the local keys of password verifiers.
 pub(super) const VERIFIER: &str = "verifier.";
 
-/// Under which name this node keeps how a person's password is checked: by what is one person's for good. An id may turn
-/// out to be said of two, and a name is free again when its person is deleted.
+/// Returns the local key of a user's password verifier. It uses the creation time and name, which identify a user
+/// permanently: an id may turn out to be shared, and a deleted user's name can be reused.
 pub(super) fn verifier_name(name: &str, user: &User) -> String {
     format!("{VERIFIER}{}.{name}", user.created.0)
 }
 
-/// What a user was and is, for the audit trail.
+/// A user's state before and after a change, for the audit log.
 pub(super) fn told<'a>(name: &'a str, before: Option<&'a User>, after: Option<&'a User>) -> Told<'a, User> {
     Told { kind: GovernedKind::User, name, project: None, before, after }
 }
@@ -80,7 +80,7 @@ fn check_user_name(name: &str) -> Result<(), DirectoryError> {
     Ok(())
 }
 
-/// Whether a person may be called so: what no person can be called may be a robot's name alone.
+/// Whether this is a valid user name. Any other name can only be a robot's.
 #[must_use]
 pub fn may_name_a_person(name: &str) -> bool {
     check_user_name(name).is_ok()
@@ -112,7 +112,7 @@ impl DirectorySnapshot {
         self.user_by_id(id).ok_or(DirectoryError::Absent("user"))
     }
 
-    /// Refuses to change `what` of an account whose source decides that.
+    /// Rejects a change to `what` if the account's source manages it.
     ///
     /// # Errors
     /// [`DirectoryError::Refused`], [`DirectoryError::Absent`].
@@ -122,14 +122,14 @@ impl DirectorySnapshot {
         Err(DirectoryError::Refused(format!("this account logs in through {source}: change {what} there")))
     }
 
-    /// Whether an address is another person's.
+    /// Whether another user has this mail address.
     pub(super) fn is_taken(&self, email: &str, but: u32) -> bool {
         !email.is_empty() && self.users().any(|user| user.is.id != but && user.is.email.eq_ignore_ascii_case(email))
     }
 }
 
 impl DirectoryDraft<'_> {
-    /// Makes a person's account; gives back its id. `verifier`: how this node checks the password.
+    /// Creates a user with the password verifier `verifier`, and returns the id.
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`].
@@ -183,7 +183,7 @@ impl DirectoryDraft<'_> {
         check_user_name(name)?;
         self.book.check_source_suffix(name, source)?;
         self.book.check_directory_logins(name, source)?;
-        // Two names that differ by case alone would be one person to every reader.
+        // Readers would take two names that differ only by case for one user.
         if self.book.is_user_said(name) || self.book.users().any(|user| user.name.eq_ignore_ascii_case(name)) {
             return Err(DirectoryError::Exists(format!("user {name}")));
         }
@@ -195,7 +195,7 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 
-    /// Changes a person's account. What ends rights or log-ins raises the generation.
+    /// Changes a user's account. A change that ends rights or log-ins raises the generation.
     fn change_user(&mut self, id: u32, change: impl FnOnce(&mut User)) -> Result<(), DirectoryError> {
         let old = self.book.user_or(id)?;
         let mut user = old.is.clone();
@@ -209,7 +209,7 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 
-    /// Changes what is known of a person.
+    /// Updates a user's profile.
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`], [`DirectoryError::Absent`].
@@ -228,7 +228,7 @@ impl DirectoryDraft<'_> {
         })
     }
 
-    /// Sets whether a person's pulls do not count as a use of the image.
+    /// Sets whether a user's pulls do not count as a use of the image.
     ///
     /// # Errors
     /// [`DirectoryError::Absent`].
@@ -236,7 +236,7 @@ impl DirectoryDraft<'_> {
         self.change_user(id, |user| user.ignore_pulls = ignore_pulls)
     }
 
-    /// Makes a person an administrator of the system, or no more.
+    /// Sets whether a user is a system administrator.
     ///
     /// # Errors
     /// [`DirectoryError::Refused`] for the built-in administrator, [`DirectoryError::Absent`].
@@ -266,12 +266,12 @@ impl DirectoryDraft<'_> {
         })
     }
 
-    /// Ends all that a person is logged in with.
+    /// Ends all log-ins of a user.
     pub(super) fn end_log_ins(&mut self, id: u32) -> Result<(), DirectoryError> {
         self.change_user(id, |user| user.generation += 1)
     }
 
-    /// Shuts a person out, or lets them in again.
+    /// Disables or enables a user.
     ///
     /// # Errors
     /// [`DirectoryError::Refused`] for the built-in administrator, [`DirectoryError::Absent`].
@@ -285,7 +285,7 @@ impl DirectoryDraft<'_> {
         })
     }
 
-    /// Keeps how a new password is checked, which ends every log-in of before.
+    /// Stores the verifier of a new password, which ends all earlier log-ins.
     ///
     /// # Errors
     /// [`DirectoryError::Absent`].
@@ -302,7 +302,7 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 
-    /// Deletes a person's account, with its memberships. The id is not given out again.
+    /// Deletes a user and their memberships. The id is not reused.
     ///
     /// # Errors
     /// [`DirectoryError::Refused`] for the built-in administrator, [`DirectoryError::Absent`].
@@ -341,7 +341,7 @@ impl DirectoryDraft<'_> {
         }
     }
 
-    /// Makes a group; gives back its id.
+    /// Creates a group, and returns its id.
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`].
@@ -385,7 +385,7 @@ impl DirectoryDraft<'_> {
         self.put(self.mesh_wide(RecordKind::GROUP, name), &Value::Group(group));
     }
 
-    /// Gives a group another name.
+    /// Renames a group.
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`], [`DirectoryError::Absent`].
@@ -403,10 +403,10 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 
-    /// Says which local people belong to a group.
+    /// Sets a group's local members.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`]: the group, or a person.
+    /// [`DirectoryError::Absent`]: the group, or a user.
     pub fn set_group_members(&mut self, id: u32, members: BTreeSet<u32>) -> Result<(), DirectoryError> {
         let old = self.book.group_by_id(id).ok_or(DirectoryError::Absent("group"))?;
         if members.iter().any(|member| self.book.user_by_id(*member).is_none()) {
@@ -434,8 +434,8 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 
-    /// Makes someone a member of a project, or of the repositories that a pattern names; gives back the id of the
-    /// membership. That the role exists is the caller's to know.
+    /// Adds a member to a project, or to the repositories that match a pattern, and returns the membership's id. The
+    /// caller checks that the role exists.
     ///
     /// # Errors
     /// [`DirectoryError::Exists`], [`DirectoryError::Absent`], [`DirectoryError::Invalid`].
@@ -521,11 +521,12 @@ impl DirectoryDraft<'_> {
     }
 }
 
-/// Most local members of a group, so that its record has room for them.
+/// The most local members of a group, so that they fit in its record.
 const MAX_GROUP: usize = 10_000;
 /// Most memberships of a project.
 const MAX_MEMBERS: usize = 10_000;
-/// Most characters from first to last `*`, over the patterns of one person or group in a project: each request compares them all.
+/// The most characters from first to last `*`, over the patterns of one user or group in a project. Each request
+/// compares them all.
 const MAX_WILDCARDS: usize = 1024;
 
 fn check_group(name: &str, origin: u8, dn: &str) -> Result<(), DirectoryError> {

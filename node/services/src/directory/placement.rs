@@ -1,4 +1,4 @@
-//! The replication policies, parsed once when their records arrive. Copies of the book share them.
+//! The replication policies, parsed once when their records arrive. Copies of the snapshot share them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub struct PlacementRules {
 type PolicyKey = (Option<ScopeId>, u32);
 
 impl PlacementRules {
-    /// Takes in the value that is in force under a key. A value that claims another id than its key is ignored.
+    /// Applies the current value of a key. A value whose id differs from its key is ignored.
     pub(super) fn take(&mut self, scope: Option<ScopeId>, key: &str, value: Option<&Value>) {
         let Some(id) = key.parse::<u32>().ok().filter(|id| id.to_string() == key) else { return };
         match value {

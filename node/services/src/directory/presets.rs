@@ -1,6 +1,6 @@
-//! What is known of registries of the world: the kinds there are, and where the public ones stand. Constant.
+//! Constants for upstream registries: their kinds, and the addresses of the public ones.
 
-/// Kinds of registries, under the names Harbor's clients know, and what they are.
+/// The kinds of registries, under the names that Harbor's clients know, with descriptions.
 pub const KINDS: [(&str, &str); 20] = [
     ("harbor", "Harbor"),
     ("portolan", "Another Portolan"),
@@ -24,18 +24,18 @@ pub const KINDS: [(&str, &str); 20] = [
     ("dtr", "Docker's own registry for enterprises"),
 ];
 
-/// A public registry that need not be described.
+/// A preset for a public registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PublicRegistry {
-    /// What it is called by default.
+    /// Its default name.
     pub name: &'static str,
     /// Its kind, one of [`KINDS`].
     pub kind: &'static str,
-    /// Where it is.
+    /// Its URL.
     pub url: &'static str,
-    /// Hosts beside its own that give out tokens for it.
+    /// Other hosts that issue tokens for it.
     pub realms: &'static [&'static str],
-    /// What it is.
+    /// Its description.
     pub about: &'static str,
 }
 

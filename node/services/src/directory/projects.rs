@@ -1,4 +1,4 @@
-//! Projects, their quotas and settings: what may be changed about them. Decides only.
+//! The rules for changing projects, their quotas and their settings. Decision logic only.
 
 use std::collections::BTreeMap;
 
@@ -14,22 +14,22 @@ use super::entry::ProjectEntry;
 use super::proxied;
 use storage::meta::{GovernedKind, Write};
 
-/// Harbor's number of the role of a project's administrator.
+/// Harbor's id of the project administrator role.
 const PROJECT_ADMIN: u32 = 1;
 
-/// Most further settings of a project.
+/// The most metadata entries of a project.
 const MAX_METADATA: usize = 64;
-/// Most bytes of one.
+/// The maximum length of a metadata value in bytes.
 const MAX_METADATA_VALUE: usize = 4096;
 
-/// Further setting: whether what was pushed to another project of the same name is shown here, whoever sees it then. That is for
-/// administrators of the system to say, and for no one who makes or changes a project.
+/// Metadata key: whether content pushed to another project of the same name is shown in this one, regardless of who can
+/// then see it. Only system administrators may set it, not those who create or change a project.
 pub const MERGE: &str = "merge";
 
-/// Further setting, which no request changes: a robot created the project. As in Harbor, its owner is then `admin`.
+/// Metadata key that no request can change: a robot created the project. As in Harbor, its owner is then `admin`.
 pub const MADE_BY_ROBOT: &str = "made_by_robot";
 
-/// A project someone wants.
+/// The parameters of a new project.
 #[derive(Clone, Debug)]
 pub struct NewProjectEntry {
     /// Its name.
@@ -38,26 +38,26 @@ pub struct NewProjectEntry {
     pub public: bool,
     /// Whether a manifest may name content that is not here.
     pub sparse: bool,
-    /// Further settings.
+    /// Its metadata.
     pub metadata: Metadata,
     /// The user who owns it and becomes its administrator; `None`: the built-in administrator owns it.
     pub owner: Option<u32>,
-    /// Most bytes, when they are said now.
+    /// Its storage quota, if one is set at creation.
     pub quota: Option<Quota>,
-    /// Random: what opens the binding of its name.
+    /// The random nonce that opens the binding of its name.
     pub nonce: [u8; 16],
 }
 
-/// What is to be different about a project; `None`: as it is.
+/// An update to a project. `None` leaves a field unchanged.
 #[derive(Clone, Debug, Default)]
 pub struct ProjectChange {
     /// Whether anyone may pull.
     pub public: Option<bool>,
     /// Whether a manifest may name content that is not here.
     pub sparse: Option<bool>,
-    /// Who may write its tags.
+    /// The mode that determines who may write its tags.
     pub mode: Option<TagMode>,
-    /// Further settings: put these; `None` removes.
+    /// The metadata entries to set; `None` removes one.
     pub metadata: Vec<(String, Option<String>)>,
 }
 
@@ -66,7 +66,7 @@ impl DirectoryDraft<'_> {
         self.book.project(name).ok_or(DirectoryError::Absent("project"))
     }
 
-    /// Makes a project; gives back its id.
+    /// Creates a project, and returns its id.
     ///
     /// # Errors
     /// [`DirectoryError::Exists`], [`DirectoryError::Invalid`].
@@ -101,7 +101,7 @@ impl DirectoryDraft<'_> {
         Ok(id)
     }
 
-    /// Changes how a project is set.
+    /// Changes a project's settings.
     ///
     /// # Errors
     /// [`DirectoryError::Absent`], [`DirectoryError::Invalid`].
@@ -138,7 +138,7 @@ impl DirectoryDraft<'_> {
         }
         check_metadata(&settings.metadata)?;
         proxied::check(self.book, Some(was), &settings.metadata)?;
-        // What it once undid stays undone: every later version of an open project says so.
+        // A delete that it undid stays undone: every later version of an open project records that.
         settings.updated = self.now;
         let (before, after) = (Some(&old.settings), Some(&settings));
         self.tell(&Told { kind: GovernedKind::Project, name: name.as_str(), project: Some(name), before, after });
@@ -147,10 +147,10 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 
-    /// Deletes a project: with `full` also one that has repositories, and all that is in it.
+    /// Deletes a project. With `full`, also one that has repositories, with all its content.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`]. That it has repositories is found by the store.
+    /// [`DirectoryError::Absent`]. The store checks for repositories.
     pub fn delete_project(&mut self, name: &ProjectName, full: bool) -> Result<(), DirectoryError> {
         let old = std::sync::Arc::clone(self.project_or(name)?);
         let before = Some(&old.settings);
@@ -160,15 +160,15 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 
-    /// Opens again the project of this name that was deleted last.
+    /// Reopens the most recently deleted project of this name.
     ///
     /// # Errors
-    /// [`DirectoryError::Exists`] when one of that name is open. That none was deleted is found by the store.
+    /// [`DirectoryError::Exists`] when one of that name is open. The store checks that one was deleted.
     pub fn undelete_project(&mut self, name: &ProjectName) -> Result<(), DirectoryError> {
         self.reopen(name, Write::Reopen(name.clone()))
     }
 
-    /// Opens again the deleted project with this name and scope.
+    /// Reopens the deleted project with this name and scope.
     ///
     /// # Errors
     /// As [`DirectoryDraft::undelete_project`].

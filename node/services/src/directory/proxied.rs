@@ -1,7 +1,7 @@
-//! What makes a project stand for other registries, as it is set in the project's metadata. Decides only; no state.
+//! The settings of a proxy project, stored in its metadata. Decision logic only.
 //!
-//! The names are Harbor's where Harbor has one. Which upstreams a project takes from is not set by its own administrators:
-//! it lets all who may pull there use what this site logs in with.
+//! The keys are Harbor's where Harbor has one. A project's own administrators can't set its upstreams, because everyone
+//! who may pull from the project then uses this site's upstream credentials.
 
 use std::fmt;
 use std::str::FromStr;
@@ -18,55 +18,55 @@ use super::expression::Expression;
 use super::people::check_pattern;
 use ground::config::{ByteSize, Period};
 
-/// Ids of the upstreams a project takes from, in the order in which they are asked, with commas between them. Has a way of
-/// its own and is none of the names that clients set.
+/// The ids of a project's upstreams, comma-separated, in the order in which they are tried. It is set separately, and
+/// is not a key that clients set.
 pub const UPSTREAMS: &str = "proxy_upstreams";
-/// Which repositories are taken: patterns; unset, all.
+/// Patterns of the repositories to proxy; all if unset.
 const ALLOW: &str = "proxy_cache_filter_pattern";
-/// How these patterns are written: `doublestar`, or `regex` for one regular expression that the whole name matches.
+/// The syntax of these patterns: `doublestar`, or `regex` for one regular expression that the whole name matches.
 const ALLOW_KIND: &str = "proxy_cache_filter_kind";
-/// Which repositories are not taken, though they are allowed: patterns, always written as doublestar.
+/// Patterns of repositories to exclude from the allowed ones, always in doublestar syntax.
 const DENY: &str = "proxy_cache_deny_pattern";
-/// When an upstream is asked again: see [`Freshness`].
+/// The revalidation policy: see [`Freshness`].
 const FRESHNESS: &str = "proxy_cache_freshness";
-/// Tags that never name anything else: patterns. What is here of them is not asked for again.
+/// Patterns of immutable tags, which are not revalidated once cached.
 const IMMUTABLE: &str = "proxy_cache_immutable_tags";
-/// Which platforms of an index are fetched ahead: `linux/amd64`.
+/// The platforms of an index to prefetch, such as `linux/amd64`.
 const PLATFORMS: &str = "proxy_cache_platforms";
-/// What stays in the cache whatever room it takes: patterns of `repository:tag`.
+/// Patterns of `repository:tag` that are never evicted, whatever their size.
 const PINS: &str = "proxy_cache_pins";
-/// How many bytes of the cache may be this project's.
+/// The project's cache quota in bytes.
 const BYTES: &str = "proxy_cache_bytes";
 /// Most kilobits a second from the upstreams, or -1.
 const SPEED: &str = "proxy_speed_kb";
 /// Most connections at once for one artifact, or -1.
 const CONNECTIONS: &str = "max_upstream_conn";
-/// Whether what is here is served though the upstream has it no more.
+/// Whether cached content is served after the upstream has deleted it.
 const LOCAL_ON_NOT_FOUND: &str = "proxy_cache_local_on_not_found";
-/// Whether what says something about an artifact is asked for upstream, too.
+/// Whether referrers are also requested from the upstream.
 const REFERRERS: &str = "proxy_referrer_api";
 
-/// Names that say nothing about a project without upstreams.
+/// The keys that apply only to proxy projects.
 pub const OF_PROXIES: [&str; 8] = [ALLOW, ALLOW_KIND, DENY, FRESHNESS, IMMUTABLE, PLATFORMS, PINS, BYTES];
 
 const REGEX: &str = "regex";
 
 /// Most upstreams of a project.
 const MAX_UPSTREAMS: usize = 8;
-/// Most patterns or platforms under one name.
+/// The most patterns or platforms under one key.
 const MAX_WORDS: usize = 64;
 
-/// When an upstream is asked what a tag names though something is here.
+/// The policy for revalidating a cached tag with its upstream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Freshness {
     /// At every pull.
     #[default]
     UpstreamFirst,
-    /// At a pull after this time; the one who pulls does not wait for the answer.
+    /// At a pull after this time. The client does not wait for the response.
     Ttl(Duration),
-    /// Never by itself: only for what is not here.
+    /// Never automatically. Only cache misses go upstream.
     LocalFirst,
-    /// Never, and tags that are not here are not there: only what was fetched on purpose is served by tag.
+    /// Never, and uncached tags are not found: only explicitly fetched content is served by tag.
     Pinned,
 }
 
@@ -100,38 +100,38 @@ impl fmt::Display for Freshness {
     }
 }
 
-/// How a project stands for other registries.
+/// The settings of a proxy project.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProxySettings {
-    /// Which, by id, in the order in which they are asked.
+    /// The ids of the upstreams, in the order in which they are tried.
     pub upstreams: Vec<u32>,
-    /// When they are asked again.
+    /// The revalidation policy.
     pub freshness: Freshness,
-    /// Which repositories are taken; none: all.
+    /// Patterns of the repositories to proxy; all if empty.
     pub allow: Vec<String>,
-    /// The regular expression that says so instead.
+    /// The regular expression used instead of these patterns.
     pub expression: Option<Expression>,
-    /// Which are not.
+    /// Patterns of the repositories to exclude.
     pub deny: Vec<String>,
-    /// Tags that never name anything else.
+    /// Patterns of immutable tags.
     pub immutable: Vec<String>,
-    /// Platforms fetched ahead; none: all.
+    /// The platforms to prefetch; all if empty.
     pub platforms: Vec<String>,
-    /// What stays in the cache: patterns of `repository:tag`.
+    /// Patterns of `repository:tag` that are never evicted.
     pub pins: Vec<String>,
-    /// Most bytes of the cache.
+    /// The cache quota in bytes.
     pub bytes: Option<u64>,
     /// Most bytes a second from upstreams.
     pub speed: Option<u64>,
     /// Most connections at once for one artifact.
     pub connections: Option<u32>,
-    /// Whether what is here outlives its tag upstream.
+    /// Whether cached content is served after the upstream has deleted its tag.
     pub local_on_not_found: bool,
-    /// Whether referrers are asked for upstream.
+    /// Whether referrers are requested from the upstream.
     pub referrers: bool,
 }
 
-/// The words of a list with commas between them.
+/// Splits a comma-separated list.
 fn words(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
@@ -161,7 +161,7 @@ fn filter_patterns(text: &str) -> Vec<String> {
 }
 
 impl ProxySettings {
-    /// How a project is set; `None` when it stands for itself.
+    /// Parses a project's proxy settings; `None` if it is not a proxy project.
     #[must_use]
     pub fn of(settings: &ProjectSettings) -> Option<Self> {
         let upstreams = Self::upstreams_of(settings);
@@ -169,7 +169,7 @@ impl ProxySettings {
             return None;
         }
         let text = |name: &str| settings.metadata.get(name).map(String::as_str);
-        // It was read when it was set; one that another build let pass and this one can't read takes nothing.
+        // It was validated when it was set. One that another build accepted and this one can't parse matches nothing.
         let expression = expression(&settings.metadata).unwrap_or_else(|_| Expression::read("[^ -~]").ok());
         let list = |name: &str| text(name).map(words).unwrap_or_default();
         let number = |name: &str| text(name).and_then(|text| text.parse::<u64>().ok());
@@ -190,13 +190,13 @@ impl ProxySettings {
         })
     }
 
-    /// The upstreams a project takes from, by id, in their order.
+    /// The ids of a project's upstreams, in order.
     #[must_use]
     pub fn upstreams_of(settings: &ProjectSettings) -> Vec<u32> {
         settings.metadata.get(UPSTREAMS).map(|text| ids(text)).unwrap_or_default()
     }
 
-    /// What one of [`OF_PROXIES`] is set to by `value`, in the one spelling it is kept in.
+    /// Normalizes `value` for one of [`OF_PROXIES`] to its stored form.
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`].
@@ -215,7 +215,7 @@ impl ProxySettings {
             },
             ALLOW_KIND if matches!(value, "doublestar" | REGEX) => Ok(value.to_owned()),
             ALLOW_KIND => Err(refused("the pattern syntax must be doublestar or regex".into())),
-            // Which of the two it is to be, the project as a whole says: see `check`.
+            // The project's other settings decide which syntax applies: see `check`.
             ALLOW if may_be_expression(value) => Ok(value.trim().to_owned()),
             ALLOW => repository_patterns(value).map(|patterns| patterns.join(",")).map_err(|why| {
                 let other = Expression::read(value.trim()).err();
@@ -223,7 +223,7 @@ impl ProxySettings {
             }),
             DENY => repository_patterns(value).map(|patterns| patterns.join(",")).map_err(refused),
             IMMUTABLE => {
-                // What remains of the pattern without its stars has to be of what tags are made of.
+                // Apart from its stars, the pattern may contain only tag characters.
                 let good = |word: &&String| word.replace('*', "x").parse::<Tag>().is_ok();
                 match list.iter().find(|word| !good(word)) {
                     Some(bad) => Err(refused(format!("{bad:?} is not a valid tag pattern"))),
@@ -254,7 +254,7 @@ impl ProxySettings {
     }
 }
 
-/// The upstreams of a project as they are kept.
+/// Formats a project's upstream ids for storage.
 #[must_use]
 pub fn kept_upstreams(ids: &[u32]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
@@ -264,7 +264,7 @@ fn ids(text: &str) -> Vec<u32> {
     text.split(',').filter_map(|id| id.parse().ok()).collect()
 }
 
-/// What is set about a project that stands for itself from now on: nothing that only a proxy needs.
+/// Removes the proxy-only settings from a project that stops being a proxy.
 pub(super) fn forget(metadata: &mut Metadata) {
     metadata.retain(|name, _| !OF_PROXIES.contains(&name.as_str()));
 }
@@ -278,7 +278,7 @@ fn expression(metadata: &Metadata) -> Result<Option<Expression>, String> {
     }
 }
 
-/// Whether the filter is written as the project says.
+/// Validates the filter in the syntax that the project declares.
 fn check_filter(metadata: &Metadata) -> Result<(), DirectoryError> {
     let refused = |why: String| DirectoryError::Invalid(format!("{ALLOW}: {why}"));
     let text = metadata.get(ALLOW).map_or("", String::as_str);
@@ -291,7 +291,8 @@ fn check_filter(metadata: &Metadata) -> Result<(), DirectoryError> {
     }
 }
 
-/// Whether a project may be set so, with the upstreams there are. Those it had `before` may be gone meanwhile.
+/// Validates a project's proxy settings against the existing upstreams. Those it had `before` may have been deleted
+/// since.
 pub(super) fn check(
     book: &DirectorySnapshot,
     before: Option<&Metadata>,

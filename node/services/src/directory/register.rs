@@ -1,30 +1,29 @@
-//! Things that have a name and an id. The name is the key of their record, so of one name there is one; the id is said by
-//! the record, and two sites of which one broke the rules may say the same of two things. State: the book owns one register
-//! of each kind.
+//! An index of items by name and id. The name is the record's key, so it is unique. The id is in the record's value, so
+//! a site that breaks the rules may give two items the same id. State: the snapshot owns one index for each kind.
 //!
-//! The earlier of the two has the id (by the time it was made, then by name: every site sees it alike). The later is kept
-//! aside: it is nobody until it has another id. What refers to such an id by number alone means nobody knows which of them:
-//! [`Register::is_contested`] is for those who have to leave it out.
+//! The earlier item keeps the id (by creation time, then by name, so all sites agree). The later one is hidden until it
+//! gets another id. References to such an id by number alone are ambiguous: callers that must ignore them use
+//! [`Register::is_contested`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::Timestamp;
 
-/// What has an id.
+/// An item with an id.
 pub(super) trait Numbered {
     /// Its id.
     fn id(&self) -> u32;
-    /// When it was made.
+    /// Its creation time.
     fn created(&self) -> Timestamp;
 }
 
-/// Things of one kind.
+/// The items of one kind.
 #[derive(Clone, Debug)]
 pub(super) struct Register<K, T> {
     there: BTreeMap<K, Arc<T>>,
     ids: BTreeMap<u32, K>,
-    /// Those whose id is another's.
+    /// The items hidden because an earlier one has their id.
     aside: BTreeMap<K, Arc<T>>,
     /// The same by id, the earliest first.
     rivals: BTreeMap<u32, BTreeSet<(Timestamp, K)>>,
@@ -37,7 +36,7 @@ impl<K, T> Default for Register<K, T> {
 }
 
 impl<K: Ord + Clone, T: Numbered> Register<K, T> {
-    /// Takes in what is in force of a key; `None`: nothing any more. Gives back what was.
+    /// Sets the current value of a key, or removes it for `None`. Returns the previous value.
     pub(super) fn take(&mut self, key: &K, entry: Option<Arc<T>>) -> Option<Arc<T>> {
         let old = self.remove(key);
         if let Some(entry) = entry {
@@ -97,32 +96,32 @@ impl<K: Ord + Clone, T: Numbered> Register<K, T> {
         Some(entry)
     }
 
-    /// What has this key and its id to itself, or before the others.
+    /// The item with this key, unless an earlier one has its id.
     pub(super) fn get(&self, key: &K) -> Option<&Arc<T>> {
         self.there.get(key)
     }
 
-    /// Whether there is something of this key, also if its id is another's.
+    /// Whether an item with this key exists, even if an earlier one has its id.
     pub(super) fn is_said(&self, key: &K) -> bool {
         self.there.contains_key(key) || self.aside.contains_key(key)
     }
 
-    /// What has this id.
+    /// The item with this id.
     pub(super) fn by_id(&self, id: u32) -> Option<&Arc<T>> {
         self.there.get(self.ids.get(&id)?)
     }
 
-    /// Whether more than one say they have it.
+    /// Whether several items claim this id.
     pub(super) fn is_contested(&self, id: u32) -> bool {
         self.rivals.contains_key(&id)
     }
 
-    /// All that have their id.
+    /// All items that are not hidden.
     pub(super) fn all(&self) -> std::collections::btree_map::Values<'_, K, Arc<T>> {
         self.there.values()
     }
 
-    /// Each id that more than one have, and who: the one that counts first.
+    /// Each conflicting id with its claimants, the winner first.
     pub(super) fn contested(&self) -> impl Iterator<Item = (u32, Vec<&Arc<T>>)> {
         self.rivals.iter().map(|(id, rivals)| {
             let later = rivals.iter().filter_map(|(_, key)| self.aside.get(key));
@@ -175,7 +174,7 @@ mod tests {
     }
 
     proptest! {
-        /// In whatever order sites hear of it, they see the same.
+        /// Sites reach the same state in whatever order they receive the records.
         #[test]
         fn what_is_seen_does_not_depend_on_the_order(
             steps in proptest::collection::vec((0u8..6, proptest::option::of((1u32..4, 0u64..3))), 1..30)

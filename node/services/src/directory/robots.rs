@@ -1,5 +1,5 @@
-//! Robots: accounts for programs. Decides only; that permissions exist and are the creator's own to give is decided by
-//! who calls.
+//! Robots: accounts for programs. Decision logic only; the caller checks that permissions exist and that the creator
+//! may grant them.
 
 use protocol::ProjectName;
 use protocol::record::governed::Robot;
@@ -14,14 +14,14 @@ use super::entry::RobotEntry;
 use super::wording::{Wording, visible};
 use storage::meta::GovernedKind;
 
-/// Most permissions of a robot, so that its record has room for them.
+/// The most permissions of a robot, so that they fit in its record.
 pub const MAX_PERMISSIONS: usize = 1000;
 /// Most robots this node keeps in memory.
 const MAX_ROBOTS: usize = 200_000;
 
 const DAY: u64 = 24 * 60 * 60 * 1000;
 
-/// A robot someone wants.
+/// The parameters of a new robot.
 #[derive(Clone, Debug)]
 pub struct NewRobotEntry {
     /// Its name, without prefix and project.
@@ -30,30 +30,30 @@ pub struct NewRobotEntry {
     pub project: Option<ProjectName>,
     /// "namespace resource:action", each once.
     pub permissions: Vec<String>,
-    /// How many days it lives; `None`: for ever.
+    /// Its lifetime in days; `None`: unlimited.
     pub days: Option<u32>,
     /// Free text.
     pub description: String,
-    /// Whether it is shut out at first.
+    /// Whether it starts disabled.
     pub disabled: bool,
     /// Whether its pulls do not count as a use of the image.
     pub ignore_pulls: bool,
-    /// Who makes it.
+    /// Its creator.
     pub creator: String,
     /// The hash of its secret.
     pub secret: [u8; 32],
 }
 
-/// What is to be different about a robot; `None`: as it is.
+/// An update to a robot. `None` leaves a field unchanged.
 #[derive(Clone, Debug, Default)]
 pub struct RobotChange {
-    /// What it may do where.
+    /// Its permissions.
     pub permissions: Option<Vec<String>>,
-    /// How many days it lives from when it was made; `Some(None)`: for ever.
+    /// Its lifetime in days from its creation; `Some(None)`: unlimited.
     pub days: Option<Option<u32>>,
     /// Free text.
     pub description: Option<String>,
-    /// Whether it is shut out.
+    /// Whether it is disabled.
     pub disabled: Option<bool>,
     /// Whether its pulls do not count as a use of the image.
     pub ignore_pulls: Option<bool>,
@@ -99,7 +99,7 @@ fn expires(created: Timestamp, days: Option<u32>) -> Option<Timestamp> {
 }
 
 impl DirectoryDraft<'_> {
-    /// Makes a robot; gives back its id.
+    /// Creates a robot, and returns its id.
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`], [`DirectoryError::Absent`]: the project.
@@ -156,14 +156,14 @@ impl DirectoryDraft<'_> {
         }
     }
 
-    /// Changes a robot. What takes from it, and a new secret, ends its log-ins of before.
+    /// Changes a robot. A loss of rights or a new secret ends its earlier log-ins.
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`], [`DirectoryError::Absent`].
     pub fn change_robot(&mut self, id: u32, change: &RobotChange) -> Result<(), DirectoryError> {
         let old = std::sync::Arc::clone(self.book.robot_or(id)?);
         let mut robot = old.is.is.clone();
-        // One that lost all it had with a project can still be shut out.
+        // A robot that lost all its permissions with a project can still be disabled.
         if let Some(permissions) = &change.permissions {
             check_permissions(permissions)?;
             robot.permissions.clone_from(permissions);
@@ -187,8 +187,9 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 
-    /// Ends what robots of the system are logged in with that may do something in a project that goes. What they may do there
-    /// stands in it: it goes with it, and a project made later under its name is another. To be said before it is closed.
+    /// Ends the log-ins of system robots with rights in a project that is being deleted. Those rights are stored in the
+    /// project and go with it; a later project of the same name is a different one. Call this before the project is
+    /// closed.
     pub(super) fn end_in_robots(&mut self, project: &ProjectName) {
         let namespace = format!("{project} ");
         let speaks_of_it = |robot: &&RobotEntry| {
@@ -205,7 +206,7 @@ impl DirectoryDraft<'_> {
         }
     }
 
-    /// Deletes a robot, and disables its workload trusts. The id is not given out again.
+    /// Deletes a robot, and disables its workload trusts. The id is not reused.
     ///
     /// # Errors
     /// [`DirectoryError::Absent`].

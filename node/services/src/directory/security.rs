@@ -1,4 +1,4 @@
-//! Denied digests, held tags and the sites that scan, as the book keeps them. Copies share what neither has changed.
+//! The snapshot's denied digests, pending tags and scanning sites. Copies share unchanged data.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const MAX_DENIED: usize = 10_000;
 
 type HeldTags = BTreeMap<(RepositoryName, Tag), HeldTag>;
 
-/// See the module.
+/// Denied digests, pending tags and scanning sites.
 #[derive(Clone, Debug, Default)]
 pub struct SecurityEntries {
     denied: Arc<HashMap<Digest, Arc<str>>>,
@@ -43,7 +43,7 @@ fn assign<K: Ord + Clone, V: Clone>(
 }
 
 impl SecurityEntries {
-    /// Takes in what is in force of a topic. `project` is `None` for the whole mesh.
+    /// Applies the current value of a topic. `project` is `None` for the whole mesh.
     pub(super) fn take(&mut self, kind: RecordKind, project: Option<ScopeId>, key: &RecordKey, value: Option<Value>) {
         let text = std::str::from_utf8(key.as_bytes()).unwrap_or_default();
         match (kind, project) {
@@ -86,13 +86,13 @@ impl SecurityEntries {
         self.held.get(project).into_iter().flat_map(|held| held.iter())
     }
 
-    /// One of them.
+    /// One pending tag.
     #[must_use]
     pub fn held_tag(&self, project: &ScopeId, repository: &RepositoryName, tag: &Tag) -> Option<&HeldTag> {
         self.held.get(project)?.get(&(repository.clone(), tag.clone()))
     }
 
-    /// The projects that have such tags.
+    /// The projects that have pending tags.
     pub fn projects_with_held_tags(&self) -> impl Iterator<Item = ScopeId> {
         self.held.keys().copied()
     }
@@ -105,10 +105,10 @@ impl SecurityEntries {
 }
 
 impl DirectoryDraft<'_> {
-    /// Denies a digest in the whole mesh; without a reason, lifts that.
+    /// Denies a digest in the whole mesh, or without a reason lifts the denial.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`] for lifting what is not denied; a bad reason; the limit.
+    /// [`DirectoryError::Absent`] for lifting a denial that does not exist; an invalid reason; the limit.
     pub(crate) fn deny(&mut self, digest: &Digest, reason: Option<&str>) -> Result<(), DirectoryError> {
         let (denied, name) = (self.book.security().denied(), digest.to_string());
         let before = denied.get(digest).map(|reason| &**reason);

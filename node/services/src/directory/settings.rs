@@ -1,4 +1,4 @@
-//! Changes to the settings of the whole mesh. Decides only.
+//! Changes to mesh-wide settings. Decision logic only.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,10 @@ use storage::meta::GovernedKind;
 const MAX_SETTING: usize = 16 * 1024;
 
 impl DirectoryDraft<'_> {
-    /// Sets something for the whole mesh, as JSON. That it may be set so is the caller's to know.
+    /// Writes mesh-wide settings as JSON. The caller validates the values.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] when it is too long.
+    /// [`DirectoryError::Invalid`] if one is too long.
     pub fn configure(&mut self, settings: &BTreeMap<String, String>) -> Result<(), DirectoryError> {
         for (name, value) in settings {
             if value.len() > MAX_SETTING {

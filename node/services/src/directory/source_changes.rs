@@ -1,4 +1,4 @@
-//! What a change of a source's settings means for its people, and the names `NAME@SOURCE`. Decides only.
+//! The effects of a change to a source's settings on its users, and the names `NAME@SOURCE`. Decision logic only.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ fn has_suffix(name: &str, source: &str) -> bool {
 }
 
 impl DirectorySnapshot {
-    /// Refuses a name that stands for a person of another source than `own`. Roles meant for that person would go to it.
+    /// Rejects a name that denotes a user of a source other than `own`. Roles meant for that user would go to it.
     pub(super) fn check_source_suffix(&self, name: &str, own: Option<SourceId>) -> Result<(), DirectoryError> {
         let reserves = |source: &SourceId| self.source_state(*source).is_some_and(|(it, _)| has_suffix(name, it));
         match self.source_ids().filter(|source| Some(*source) != own).find(reserves) {
@@ -27,7 +27,7 @@ impl DirectorySnapshot {
         }
     }
 
-    /// Refuses a name with which a person of another directory than `own` logs in, as after a rename there.
+    /// Rejects a name with which a user of a directory other than `own` logs in, as after a rename there.
     pub(super) fn check_directory_logins(&self, name: &str, own: Option<SourceId>) -> Result<(), DirectoryError> {
         let mut others = self.ldap_directories().map(|it| SourceId::Ldap(it.id)).filter(|it| Some(*it) != own);
         if others.any(|source| self.people_called(source, name).next().is_some()) {
@@ -36,8 +36,8 @@ impl DirectorySnapshot {
         Ok(())
     }
 
-    /// The id of the person who is to get a role by this name: that of an account, or `NAME@SOURCE`, or the present
-    /// name of somebody whom a directory has renamed.
+    /// Resolves the name in a role assignment to a user id. It may be an account's name, `NAME@SOURCE`, or the new name
+    /// of a user whom a directory has renamed.
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`] if it is the name of one account, and its source has given that to another.
@@ -51,7 +51,7 @@ impl DirectorySnapshot {
             return Ok(at_source.map(|user| user.is.id).or_else(|| Some(self.directory_login(name)?.user?.is.id)));
         };
         let Some(outside) = &account.is.outside else { return Ok(Some(account.is.id)) };
-        // At a provider where people choose their names, a second one must not make the first ambiguous.
+        // At a provider where users choose their names, a second one must not make the first ambiguous.
         let is_own_name = matches!(outside.source, SourceId::Oidc(_)) && outside.login.eq_ignore_ascii_case(name);
         match holder(outside.source, name).filter(|other| other.is.id != account.is.id && !is_own_name) {
             None => Ok(Some(account.is.id)),
@@ -64,7 +64,7 @@ impl DirectorySnapshot {
         }
     }
 
-    /// Whether an account remembers one of its source's administrator groups.
+    /// Whether an account's stored groups include one of its source's administrator groups.
     pub(super) fn is_in_admin_group(&self, account: &OutsideAccount) -> bool {
         let groups = match account.source {
             SourceId::Ldap(id) => self.ldap_directory(id).map(|it| &it.admin_groups),
@@ -75,12 +75,13 @@ impl DirectorySnapshot {
 }
 
 impl DirectoryDraft<'_> {
-    /// Follows a source that is saved with this name and switch. Disabling it ends the log-ins of its people for good.
-    /// `remaining`: its administrator groups, if it has lost one. The source may be away, so those whom it has appointed
-    /// and who are not known to be in one of these are demoted until it confirms them again.
+    /// Updates the users of a source that is saved with this name and `disabled` flag. Disabling it ends their log-ins
+    /// permanently. `remaining` holds its administrator groups, if it has lost one. The source may be unreachable, so
+    /// the administrators it appointed who are not known to be in one of these are demoted until it confirms them
+    /// again.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] if the name is new, and an account of somebody else ends with it.
+    /// [`DirectoryError::Invalid`] if the name is new, and somebody else's account name ends with it.
     pub(crate) fn follow_source(
         &mut self,
         source: SourceId,
@@ -89,7 +90,7 @@ impl DirectoryDraft<'_> {
     ) -> Result<(), DirectoryError> {
         let book = self.book;
         if book.source_state(source).is_none_or(|(old, _)| !old.eq_ignore_ascii_case(name)) {
-            // People of a deleted source can't log in.
+            // Users of a deleted source can't log in.
             let is_other = |user: &&UserEntry| {
                 user.is.outside.as_ref().is_none_or(|it| it.source != source && book.source_state(it.source).is_some())
             };
@@ -114,7 +115,7 @@ impl DirectoryDraft<'_> {
                 (outside.administrator, user.administrator) = (false, false);
                 self.put_outside(&old.name, Some(&old.is), user);
             } else {
-                // The source's own audit entry tells of this.
+                // The source's own audit entry covers this.
                 self.put(self.mesh_wide(RecordKind::USER, &old.name), &Value::User(user));
             }
         }

@@ -8,7 +8,7 @@ use super::DirectoryError;
 use super::book::DirectorySnapshot;
 use super::dn::{is_below, normal_dn};
 
-/// What stands for local accounts where a source is named.
+/// The source name that denotes local accounts.
 pub const LOCAL_SOURCE: &str = "local";
 
 /// The name of the provider that Harbor's `oidc_*` settings stand for.
@@ -104,7 +104,7 @@ impl DirectorySnapshot {
         self.source_state(source).is_some_and(|(_, disabled)| !disabled)
     }
 
-    /// A source as people name it: `ldap/corp`.
+    /// A source's display name, such as `ldap/corp`.
     #[must_use]
     pub fn source_label(&self, source: SourceId) -> String {
         format!("{}/{}", source_kind(source), self.source_state(source).map_or("(deleted)", |(name, _)| name))
@@ -162,7 +162,7 @@ impl DirectorySnapshot {
         Ok(directories.first().map(|directory| SourceId::Ldap(directory.id)))
     }
 
-    /// Why a source can't be deleted now. A disabled one can: its people are shut out already.
+    /// Returns the reason that a source can't be deleted now. A disabled one can be: its users are already locked out.
     #[must_use]
     pub fn source_in_use(&self, source: SourceId, disabled: bool) -> Option<String> {
         let people = self.people_of(source).count();

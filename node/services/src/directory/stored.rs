@@ -1,5 +1,5 @@
-//! How the items of governed kinds are found in the book and written to a draft. Their rules are in `registry::governed`.
-//! State: the book owns one [`ItemsById`].
+//! Lookup of the items of governed kinds in the snapshot, and their writes to a draft. Their rules are in
+//! `registry::governed`. State: the snapshot owns one [`ItemsById`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub trait StoredItem: Clone + Default + PartialEq + Send + Sync + 'static {
         None
     }
 
-    /// What the audit log shows of it.
+    /// Its representation in the audit log.
     fn audited(&self) -> serde_json::Value;
 }
 
@@ -97,14 +97,14 @@ macro_rules! stored_by_id {
 
 pub(crate) use stored_by_id;
 
-/// How many consecutive ids share one shard of the index.
+/// The number of consecutive ids in one shard of the index.
 const IDS_IN_SHARD: u32 = 1024;
 
 type ValuesOfScope = BTreeMap<u32, Arc<Value>>;
 type IndexShard = BTreeSet<(u32, Option<ScopeId>)>;
 
-/// The values of all kinds whose record key is an id. The book needs no code for a new kind of this sort.
-/// Copies share every scope and shard that neither has changed.
+/// The values of all kinds whose record key is an id. The snapshot needs no code for a new kind of this sort. Copies
+/// share every scope and shard that neither has changed.
 #[derive(Clone, Debug, Default)]
 pub struct ItemsById {
     values: BTreeMap<(RecordKind, Option<ScopeId>), Arc<ValuesOfScope>>,

@@ -1,8 +1,9 @@
-//! What a node governed before it joined, taken over into the mesh: people, groups, roles, and projects with what belongs to them.
-//! Decides only.
+//! Import into the mesh of a node's state from before it joined: users, groups, roles, and projects with their items.
+//! Decision logic only.
 //!
-//! What the mesh has stays the mesh's. Nobody gets the rights of somebody else of the same name, and nobody gets a right over more
-//! than was brought along: who administered that node administers no mesh by that. What is left out for it is told.
+//! Existing items of the mesh are unchanged. Nobody gets the rights of another account with the same name, or rights
+//! over more than was imported: the node's administrators do not become administrators of the mesh. Skipped items are
+//! reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,32 +28,32 @@ use storage::meta::{GovernedKind, MetaError};
 /// Roles up to this id are built in, and the same everywhere.
 pub const BUILT_IN: u32 = 5;
 
-/// Where this node keeps what came of it: in the same transaction, so that it is known whether it was done.
+/// The local key of the import report. It is written in the same transaction, so it shows whether the import was done.
 const TAKEN: &str = "taken-over";
-/// Most lines of that.
+/// The most lines of the report.
 const MOST: usize = 1000;
 
-/// What was, before this node joined.
+/// This node's state before it joined.
 #[derive(Debug)]
 pub struct DirectoryBeforeJoin {
-    /// What was in force.
+    /// The governance state.
     pub book: DirectorySnapshot,
-    /// How passwords were checked, by name of the person.
+    /// The password verifiers, by user name.
     pub verifiers: BTreeMap<Arc<str>, Vec<u8>>,
-    /// Random: what opens the binding of each project's new name.
+    /// The random nonces that open the binding of each project's new name.
     pub nonces: BTreeMap<ProjectName, [u8; 16]>,
 }
 
-/// What came of taking it over.
+/// The result of the import.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TakeoverReport {
-    /// What was left out and why, a line each.
+    /// The skipped items with their reasons, one per line.
     pub left: Vec<String>,
-    /// The projects that were made for it: with the people of before, and nobody else.
+    /// The projects that the import created, with their earlier members and no others.
     pub made: BTreeSet<ScopeId>,
 }
 
-/// What an id of before is now; what is not in it was left out.
+/// The mapping from old ids to new ones. Skipped items are absent.
 #[derive(Debug, Default)]
 struct Ids {
     users: BTreeMap<u32, u32>,
@@ -75,7 +76,7 @@ impl Ids {
 }
 
 impl Directory {
-    /// What came of [`DirectoryDraft::take_over`]; `None`: it was not done.
+    /// Returns the result of [`DirectoryDraft::take_over`]; `None` if it has not run.
     pub async fn taken_over(&self) -> Result<Option<TakeoverReport>, MetaError> {
         let kept = self.store.meta().local(TAKEN.into()).await?;
         kept.map(|kept| postcard::from_bytes(&kept).map_err(|_| damaged(TAKEN))).transpose()
@@ -83,8 +84,8 @@ impl Directory {
 }
 
 impl DirectoryDraft<'_> {
-    /// Says here what was in force there, as far as the mesh has nothing of that name. [`Directory::taken_over`] knows afterwards
-    /// what came of it.
+    /// Imports the earlier state, except items whose names the mesh already has. [`Directory::taken_over`] returns the
+    /// result afterwards.
     ///
     /// # Errors
     /// [`DirectoryError::Refused`] when this site has no ids left.
@@ -234,10 +235,11 @@ impl DirectoryDraft<'_> {
     ) -> Result<ScopeId, DirectoryError> {
         let (name, now) = (&old.name, self.now);
         let owner = before.user(&old.settings.owner).filter(|owner| ids.users.contains_key(&owner.is.id));
-        // Made now: of two projects of one name the mesh means the earlier, and a site that was away may know one.
+        // The creation time is now: of two projects with one name the earlier wins, and a site that was offline may
+        // know one.
         let mut metadata = old.settings.metadata.clone();
         metadata.remove(MERGE);
-        // The rules that it would run are not taken over.
+        // The rules that it would run are not imported.
         metadata.remove("retention_schedule");
         let settings = ProjectSettings {
             id: self.id(IdOf::Project)?,
@@ -265,7 +267,7 @@ impl DirectoryDraft<'_> {
         Ok(scope)
     }
 
-    /// Robots of a project, with the secrets they have; what they may do elsewhere is left out.
+    /// Imports a project's robots with their secrets, but without their rights elsewhere.
     fn take_over_robots(
         &mut self,
         before: &DirectorySnapshot,
@@ -286,7 +288,7 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 
-    /// Labels of a project, and which manifests have them.
+    /// Imports a project's labels and their assignments.
     fn take_over_labels(
         &mut self,
         before: &DirectorySnapshot,
@@ -310,8 +312,8 @@ impl DirectoryDraft<'_> {
     }
 }
 
-/// One line for each governed kind with items in a project, or in the system, that are not taken over.
-/// Labels and upstreams are not listed: a line keeps the migration open until an administrator ends it.
+/// One line for each governed kind with items in a project, or in the system, that are not imported. Labels and
+/// upstreams are not listed: a line keeps the migration open until an administrator ends it.
 fn items_left(before: &DirectorySnapshot, project: Option<&ProjectEntry>) -> Vec<String> {
     let place = project.map_or_else(|| "system".to_owned(), |project| format!("project {}", project.name));
     let line = |kind: &RecordKind| {
@@ -325,7 +327,8 @@ fn items_left(before: &DirectorySnapshot, project: Option<&ProjectEntry>) -> Vec
         .collect()
 }
 
-/// Who had rights in a project that the mesh has already, and has none there; `None`: nobody.
+/// Describes the accounts that lose their rights in a project because the mesh already has it; `None` if there are
+/// none.
 fn strangers(before: &DirectorySnapshot, old: &ProjectEntry) -> Option<String> {
     let members = before.members(&old.scope).filter(|(key, _)| key.entity != Entity::User(USER_ADMIN)).count();
     let robots = before.robots().filter(|robot| robot.scope == Some(old.scope)).map(|robot| &*robot.is.name);
@@ -408,11 +411,11 @@ mod tests {
             ann
         });
         assert_eq!(mesh.directory.verifier(&ann).await.unwrap(), Some(vec![1]), "and the password is the one it was");
-        // Who administered the shop does not administer the mesh.
+        // The shop's administrator does not administer the mesh.
         let other = House::of_block(IdBlock { first: IdBlock::SIZE, count: IdBlock::SIZE }).await;
         other.change(|draft| draft.take_over(&before)).await.unwrap();
         assert!(other.directory.read(|book| !book.user("ben").unwrap().is.administrator));
-        // Where the mesh has such a project, those of before are strangers there, and that is told.
+        // If the mesh has such a project, the earlier members get no rights in it, and that is reported.
         let third = House::of_block(IdBlock { first: IdBlock::SIZE, count: IdBlock::SIZE }).await;
         third.project("till").await;
         let taken = third.change(|draft| draft.take_over(&before)).await.unwrap();

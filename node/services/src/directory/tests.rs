@@ -1,4 +1,4 @@
-//! Stories of the directory over a real store.
+//! Tests of the directory over a real store.
 
 use proptest::prelude::*;
 use protocol::record::governed::{Entity, Label, MemberKey, Quota, Robot, User};
@@ -18,7 +18,7 @@ use storage::meta::redb::{OpenRedb, RedbMeta};
 use storage::meta::{MetaStore, TopicEntry, Write, tests_author};
 use storage::uploads::testing::Yard;
 
-/// A directory over an engine that forgets.
+/// A directory over an in-memory backend.
 pub(super) struct House {
     pub(super) directory: Arc<Directory>,
     pub(super) store: Arc<Store>,
@@ -217,7 +217,7 @@ async fn what_a_robot_may_in_a_deleted_project_comes_back_with_it_unless_it_was_
     give(&["* tag:delete"]).await;
     undelete().await.unwrap();
     assert_eq!(holds(), ["* tag:delete"], "who was told that this is all it may");
-    // Nor does a later robot of the name have what this one had, also where its end was said by an earlier version.
+    // Nor does a later robot of that name inherit this one's rights, even if an earlier version wrote the delete.
     give(&["shop repository:pull"]).await;
     let later = Robot { id: 77, created: Timestamp(9), ..Robot::default() };
     let topic =
@@ -316,7 +316,7 @@ async fn a_change_decided_on_an_old_book_is_decided_again() {
     let house = House::new().await;
     let other = house.again().await;
     house.person("ann").await.unwrap();
-    // The other has not heard of ann: its first try is stale, its second sees her.
+    // The other does not know ann yet: its first attempt is stale, its second sees her.
     let profile = Profile { email: "other@example.org".into(), ..Profile::default() };
     let tries = std::sync::atomic::AtomicUsize::new(0);
     let outcome: Result<u32, DirectoryError> = other
@@ -385,7 +385,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 impl House {
-    /// Whether it may be done or not: what comes of it is in the book.
+    /// Applies a step, whether or not it is allowed. The result is in the snapshot.
     async fn take(&self, step: &Step, nonce: u8) {
         let project: ProjectName = "shop0".parse().unwrap();
         let done = match step {
@@ -442,7 +442,7 @@ impl House {
     }
 }
 
-/// The engine that keeps, on a disk of its own.
+/// Opens the persistent backend on its own disk.
 fn open_redb(dir: &Scratch, scope: &TaskScope) -> Arc<dyn MetaStore> {
     let meta = RedbMeta::open(OpenRedb {
         fs: Arc::new(RealDisk),
@@ -504,7 +504,7 @@ async fn a_node_that_starts_again_has_the_book_of_before() {
         }
         let label = Label { name: format!("hot{start}"), ..Label::default() };
         house.change(|draft| draft.save_item(Some(of_shop), None, label.clone())).await.unwrap();
-        // What went is not there again, and takes its own with it.
+        // A deleted item does not come back, and its dependents go with it.
         house.change(|draft| draft.delete_project(&bank, true)).await.unwrap();
         house.change(|draft| draft.set_disabled(person, true)).await.unwrap();
         house.change(|draft| draft.set_verifier(person, vec![start])).await.unwrap();
@@ -561,7 +561,7 @@ async fn a_change_that_others_are_always_faster_than_is_given_up() {
     let outcome: Result<u32, DirectoryError> = slow
         .change(&act(), |draft| {
             let n = tries.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
-            // Someone else is done first, each time.
+            // Another change commits first, each time.
             tokio::task::block_in_place(|| runtime.block_on(house.person(&format!("quick{n}")))).unwrap();
             draft.create_user("late", &profile, false, vec![])
         })
@@ -617,7 +617,7 @@ async fn the_end_of_an_account_tells_of_its_groups_and_long_lists_are_told_of_by
         (members(&after[1].before), members(&after[1].after)),
         (serde_json::json!([ann]), serde_json::json!([]))
     );
-    // More than an entry has room for: what was left out is marked, the rest stands.
+    // Too large for an entry: the omitted part is marked, and the rest stays.
     let role =
         house.change(|draft| draft.put_role("wide", (0..400).map(|n| format!("repository:{n}")).collect(), "all"));
     role.await.unwrap();
@@ -627,7 +627,7 @@ async fn the_end_of_an_account_tells_of_its_groups_and_long_lists_are_told_of_by
     assert_eq!(wide["description"], "all");
 }
 
-/// The site `shop` in `region=north`: it administers nothing and may hold what it is told.
+/// The site `shop` in `region=north`: it administers nothing and may hold the given scopes.
 struct Shop(Vec<ScopeId>);
 
 impl VerifierHolder for Shop {
@@ -648,7 +648,7 @@ impl VerifierHolder for Shop {
     }
 }
 
-/// The same site once it is in no mesh any more: its grant lapsed, or it has left.
+/// The same site outside any mesh: its grant lapsed, or it has left.
 struct Alone;
 
 impl VerifierHolder for Alone {
@@ -700,7 +700,7 @@ async fn a_password_is_known_where_its_person_belongs_and_none_can_be_planted() 
     assert_eq!(directory.known_at(&Shop(vec![scope]), &asked), [ann.clone()].into());
     assert!(directory.known_at(&Shop(Vec::new()), &asked).is_empty());
 
-    // As a shop: what is not for it goes, and what is lacking is told.
+    // As a shop: verifiers not meant for it are deleted, and missing ones are reported.
     let shop = Shop(vec![scope]);
     assert_eq!(directory.lacking(&shop).await.unwrap(), []);
     assert_eq!(directory.verifiers(&asked).await.unwrap(), [None, Some(b"ann".to_vec()), None]);
@@ -714,7 +714,7 @@ async fn a_password_is_known_where_its_person_belongs_and_none_can_be_planted() 
     directory.change(&act, forget).await.unwrap();
     assert_eq!(directory.lacking(&shop).await.unwrap(), std::slice::from_ref(&is));
 
-    // Neither another's password nor the one of before takes the place of the right one.
+    // Neither another user's password nor an old one replaces the right one.
     let planted = Account { said: protocol::record::governed::commitment(b"planted"), ..is.clone() };
     let heard = [(is.clone(), b"planted".to_vec()), (planted, b"planted".to_vec()), (ann, b"ann".to_vec())];
     assert_eq!(directory.take_verifiers(&heard).await.unwrap(), 0);
@@ -811,13 +811,13 @@ async fn what_was_said_of_one_account_is_not_said_of_the_next_of_that_name() {
     house.change(|draft| draft.delete_user(ann)).await.unwrap();
     assert_eq!(house.directory.read(|book| book.login_at(&first).cloned()), None);
 
-    // A site of an earlier version deletes the account alone; and one that is made anew is another one.
+    // A site of an earlier version deletes only the account, and a recreated account is a different one.
     house.directory.hear(topic.clone(), said);
     let next = Arc::new(NamedValue { name: "ann".into(), is: User { created: Timestamp(6), ..first.is.clone() } });
     assert_eq!(house.directory.read(|book| book.login_at(&first).cloned()), Some(sites(&["shop"])));
     assert_eq!(house.directory.read(|book| book.login_at(&next).cloned()), None);
 
-    // What only a later version can read keeps the password where everybody's is.
+    // A setting that only a later version can parse keeps the password at the sites that hold everybody's.
     let later = protocol::record::governed::SettingValue { value: "{\"but\":\"not at sea\"}".into() };
     house.directory.hear(topic, Value::Configured(later));
     assert_eq!(house.directory.read(|book| book.login_at(&next).cloned()), Some(SiteSelector::new()));

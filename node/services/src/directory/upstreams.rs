@@ -1,4 +1,4 @@
-//! The index of upstreams that pulls read, and their addresses. The book owns the [`Upstreams`].
+//! The index of upstreams that pulls read, and their addresses. The snapshot owns the [`Upstreams`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use super::book::DirectorySnapshot;
 use super::{Directory, DirectoryError, TRIES};
 use storage::meta::{Act, AmendOutcome, Amendment, Write};
 
-/// Hosts that all mean Docker Hub, which answers at none of them but [`DOCKER_HUB`].
+/// The hosts that mean Docker Hub, which serves its API only at [`DOCKER_HUB`].
 const DOCKER_HUBS: [&str; 5] =
     ["hub.docker.com", "docker.io", "index.docker.io", "registry.hub.docker.com", "registry-1.docker.io"];
-/// Where Docker Hub speaks the protocol of registries.
+/// The URL of Docker Hub's registry API.
 const DOCKER_HUB: &str = "https://registry-1.docker.io";
 
 /// An upstream.
@@ -37,34 +37,34 @@ impl Upstreams {
         }
     }
 
-    /// One by id.
+    /// An upstream by id.
     #[must_use]
     pub fn get(&self, id: u32) -> Option<&UpstreamEntry> {
         self.0.get(&id)
     }
 
-    /// One by name: the first that was made, should two sites have given out the same name at once.
+    /// An upstream by name: the first created, if two sites used the same name concurrently.
     #[must_use]
     pub fn named(&self, name: &str) -> Option<&UpstreamEntry> {
         self.all().find(|upstream| upstream.name == name)
     }
 
-    /// The one that runtimes call so in `ns`.
+    /// The upstream that runtimes name by `ns`.
     #[must_use]
     pub fn meant_by(&self, ns: &str) -> Option<&UpstreamEntry> {
         self.all().find(|upstream| namespace_of(&upstream.url) == ns)
     }
 
-    /// All, by id.
+    /// All upstreams, by id.
     pub fn all(&self) -> impl DoubleEndedIterator<Item = &UpstreamEntry> + ExactSizeIterator {
         self.0.values()
     }
 }
 
-/// Scheme, host and port of a registry's URL, in the one spelling they have.
+/// Returns the normalized scheme, host and port of a registry's URL.
 ///
 /// # Errors
-/// [`DirectoryError::Invalid`] for anything more or less.
+/// [`DirectoryError::Invalid`] if it has more or fewer parts.
 pub fn origin(url: &str) -> Result<String, DirectoryError> {
     let wrong = || {
         DirectoryError::Invalid(format!(
@@ -74,7 +74,7 @@ pub fn origin(url: &str) -> Result<String, DirectoryError> {
         ))
     };
     if url.contains('@') {
-        // The text is not repeated: it may have a password.
+        // The text is not echoed: it may contain a password.
         return Err(DirectoryError::Invalid(
             "a registry URL has no user name or password: give them as its login".into(),
         ));
@@ -92,21 +92,21 @@ fn host(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, host)| host)
 }
 
-/// What runtimes call the registry at a URL in `ns`: its host and port, and `docker.io` for Docker Hub.
+/// Returns the `ns` that runtimes use for the registry at a URL: its host and port, or `docker.io` for Docker Hub.
 #[must_use]
 pub fn namespace_of(url: &str) -> &str {
     let host = host(url);
     if DOCKER_HUBS.contains(&host) { "docker.io" } else { host }
 }
 
-/// Where an upstream answers: for Docker Hub that is not where people find it.
+/// Returns an upstream's API URL, which for Docker Hub differs from its public address.
 #[must_use]
 pub fn answers_at(upstream: &Upstream) -> &str {
     if DOCKER_HUBS.contains(&host(&upstream.url)) { DOCKER_HUB } else { &upstream.url }
 }
 
 impl Directory {
-    /// Whether this site's word on a topic counts.
+    /// Whether this site is authorized to write a topic.
     pub(crate) fn may_state(&self, topic: &Topic) -> bool {
         let meta = self.store.meta();
         let (trust, own) = (meta.trust(), meta.membership().grant);
@@ -115,8 +115,8 @@ impl Directory {
         own == RecordId::NONE || topic.kind.action().is_none_or(allows)
     }
 
-    /// Writes what this site has observed, such as an upstream's tag or a verdict; `None` deletes. Returns `false`, and
-    /// writes nothing, if its word on that does not count.
+    /// Writes this site's observation, such as an upstream's tag or a verdict; `None` deletes. Returns `false`, and
+    /// writes nothing, if the site is not authorized to write the topic.
     pub async fn observe(
         self: &Arc<Self>,
         topic: Topic,

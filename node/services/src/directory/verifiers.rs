@@ -1,8 +1,8 @@
-//! How passwords are checked beyond the site where they were set: who may log in where, what of that is missing here, and
-//! the way in for what other sites say. The rows are the store's; no state of its own.
+//! Distribution of password verifiers to other sites: which users may log in at a site, which verifiers are missing
+//! here, and the ingest of verifiers from other sites. The store holds the rows.
 //!
-//! A person's record names the one way in which the password is checked, by a hash. So whoever hands it on can neither put
-//! another in its place nor bring an old one back.
+//! A user's record commits to exactly one verifier by its hash. So a site that passes it on can neither substitute
+//! another nor restore an old one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use super::people::{VERIFIER, verifier_name};
 use super::{Directory, DirectoryError, DirectorySnapshot, SiteSelector, UserEntry};
 use storage::meta::MetaError;
 
-/// A person's account as sites speak of it when they speak of its password.
+/// The identifier of an account and its password in requests between sites.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Account {
     /// Its name.
     pub name: String,
-    /// When it was made: a name may have been another's before.
+    /// Its creation time, because the name may have belonged to another account before.
     pub created: Timestamp,
-    /// What its record says of how the password is checked.
+    /// The hash of the verifier, as in its record.
     pub said: [u8; 32],
 }
 
@@ -32,13 +32,13 @@ impl Account {
         Some(Self { name: user.name.to_string(), created: user.is.created, said: user.is.verifier? })
     }
 
-    /// The person, as long as this is their account and their password.
+    /// Returns the user, if this is still their account and their password.
     fn find<'b>(&self, book: &'b DirectorySnapshot) -> Option<&'b UserEntry> {
         book.user(&self.name).filter(|user| user.is.created == self.created && user.is.verifier == Some(self.said))
     }
 }
 
-/// What a site is and may do, as far as it decides who logs in there.
+/// The properties of a site that determine who may log in there.
 pub trait VerifierHolder {
     /// Whether it is in the mesh at present.
     fn is_in(&self) -> bool;
@@ -46,17 +46,18 @@ pub trait VerifierHolder {
     /// Whether it administers the mesh.
     fn administers(&self) -> bool;
 
-    /// Whether it may hold what is in a project.
+    /// Whether it may hold a project's content.
     fn holds(&self, scope: &ScopeId) -> bool;
 
-    /// Whether it is one of these.
+    /// Whether it matches the selector.
     fn is_one_of(&self, sites: &SiteSelector) -> bool;
 }
 
 impl DirectorySnapshot {
-    /// The people who may log in at a site, by where their verifiers are kept: everybody at one that administers the mesh,
-    /// for what people do elsewhere is proven there; at any other those who are to log in there, as far as that is said of
-    /// them, and of all others those with a role in a project that it may hold, but nobody who administers the system.
+    /// Returns the users who may log in at a site, by the keys of their verifiers. A site that administers the mesh
+    /// gets everybody, because actions taken elsewhere are verified there. Any other site gets the users whose explicit
+    /// list selects it and, of users without a list, those with a role in a project that it may hold, except system
+    /// administrators.
     pub(super) fn logs_in_at(&self, site: &impl VerifierHolder) -> BTreeMap<String, UserEntry> {
         let named = |user: &UserEntry| (verifier_name(&user.name, &user.is), Arc::clone(user));
         if site.administers() {
@@ -85,7 +86,7 @@ impl DirectorySnapshot {
         people
     }
 
-    /// Whether a person may log in at a site.
+    /// Whether a user may log in at a site.
     #[must_use]
     pub fn may_log_in_at(&self, site: &impl VerifierHolder, user: &UserEntry) -> bool {
         !site.is_in() || self.logs_in_at(site).contains_key(&verifier_name(&user.name, &user.is))
@@ -93,9 +94,9 @@ impl DirectorySnapshot {
 }
 
 impl Directory {
-    /// The accounts whose people may log in here and can't yet. Forgets how the passwords of others are checked, of whom
-    /// this site had to know before. One that is not in the mesh (any more) lacks nothing and forgets nothing: it is told of
-    /// nobody, and its people log in as before.
+    /// Returns the accounts that may log in here but whose verifiers are missing, and deletes the verifiers that this
+    /// site no longer needs. A site outside the mesh lacks nothing and deletes nothing: it receives no accounts, and
+    /// its users log in as before.
     pub async fn lacking(
         self: &Arc<Self>,
         here: &(impl VerifierHolder + Sync),
@@ -110,7 +111,7 @@ impl Directory {
         if kept.keys().any(|name| !wanted.contains_key(name)) {
             let act = self.own_act("log-ins");
             let forget = self.settle(&act, |draft| {
-                // As the book is then: an account that was made meanwhile is in it.
+                // Uses the current snapshot, which includes accounts created meanwhile.
                 let wanted = draft.book.verifiers_at(here);
                 kept.keys().filter(|name| !wanted.contains_key(*name)).for_each(|name| draft.keep(name.clone(), None));
                 Ok::<_, DirectoryError>(())
@@ -122,7 +123,7 @@ impl Directory {
         Ok(lacking.filter_map(|(_, user)| Account::of(user)).collect())
     }
 
-    /// Those of `asked` whose people may log in at a site.
+    /// Returns the accounts in `asked` that may log in at a site.
     #[must_use]
     pub fn known_at(&self, site: &impl VerifierHolder, asked: &[Account]) -> BTreeSet<Account> {
         self.read(|book| {
@@ -132,7 +133,7 @@ impl Directory {
         })
     }
 
-    /// How the passwords of these accounts are checked, as far as that is here, in their order.
+    /// Returns the local verifiers of these accounts, in order, where present.
     pub async fn verifiers(&self, asked: &[Account]) -> Result<Vec<Option<Vec<u8>>>, MetaError> {
         let mut found = Vec::with_capacity(asked.len());
         for account in asked {
@@ -145,8 +146,8 @@ impl Directory {
         Ok(found)
     }
 
-    /// Takes in how passwords are checked, as another site says. What the records of the accounts do not name is left out:
-    /// gives back how much of it was kept.
+    /// Stores verifiers received from another site, except those that do not match the accounts' records. Returns the
+    /// number stored.
     pub async fn take_verifiers(self: &Arc<Self>, heard: &[(Account, Vec<u8>)]) -> Result<usize, DirectoryError> {
         let act = self.own_act("log-ins");
         let take = self.settle(&act, |draft| {

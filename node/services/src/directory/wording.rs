@@ -1,31 +1,31 @@
-//! Names and texts that people give to things: one check that says what is wrong with one, and where.
+//! Validation of user-supplied names and texts, with errors that give the reason and position.
 
 use super::DirectoryError;
 
-/// Whether a character is never seen, and changes how what stands around it is: a control character, a line or paragraph
-/// separator, or one that turns the direction of writing.
+/// Whether a character is invisible and changes how the text around it is displayed: a control character, a line or
+/// paragraph separator, or a bidirectional control.
 #[must_use]
 pub fn is_hidden(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// What a text may be.
+/// The rules for a text.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wording {
-    /// What it is called in a refusal: `a label's name`.
+    /// Its name in error messages: `a label's name`.
     pub(crate) what: &'static str,
-    /// Whether it may be left out.
+    /// Whether it may be empty.
     pub(crate) may_be_empty: bool,
-    /// Most bytes.
+    /// The maximum length in bytes.
     pub(crate) most: usize,
-    /// Which characters it may have.
+    /// The predicate for allowed characters.
     pub(crate) good: fn(char) -> bool,
-    /// The same in words, for who used another: `letters and digits`.
+    /// The allowed characters in words, for error messages: `letters and digits`.
     pub(crate) has: &'static str,
 }
 
-/// Any character one can see.
+/// Accepts any visible character.
 pub(crate) fn visible(c: char) -> bool {
     !c.is_control()
 }
@@ -41,10 +41,10 @@ impl Wording {
         Self { what, may_be_empty: true, most, good: |_| true, has: "any characters" }
     }
 
-    /// Refuses a text that is none, and says why.
+    /// Validates a text.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`].
+    /// [`DirectoryError::Invalid`] with the reason.
     pub(crate) fn check(&self, text: &str) -> Result<(), DirectoryError> {
         let Self { what, may_be_empty, most, good, has } = *self;
         let why = if text.is_empty() && !may_be_empty {

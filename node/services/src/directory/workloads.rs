@@ -1,4 +1,4 @@
-//! Workload trusts and their fetched keys in the book.
+//! Workload trusts and their fetched keys in the snapshot.
 //!
 //! The record of a trust is in the scope of its robot. So only sites that hold a project read the claims of its
 //! workloads, and a later project of the same name inherits no trust.

@@ -15,8 +15,8 @@ use super::search::{DOUBT, HEDGE};
 use super::{Fetch, TransferSubject};
 
 impl Fetch {
-    /// Whether each of these blobs is at a site that answers. It asks the sites that a download would, in the same order.
-    /// The caller bounds the time.
+    /// Whether each of these blobs is at a reachable site. It queries the sites that a download would, in the same
+    /// order. The caller bounds the time.
     pub async fn are_available(&self, repository: &RepositoryName, mut blobs: Vec<Digest>) -> bool {
         blobs.truncate(MAX_ASKED);
         let (Some(member), Some(last)) = (self.0.parts.site.member(), blobs.last()) else { return blobs.is_empty() };
@@ -53,7 +53,7 @@ impl Fetch {
         blobs.is_empty()
     }
 
-    /// For each blob, whether a site has it; nothing if it does not answer. A link may be dead and still look alive, so a
+    /// For each blob, whether a site has it; empty if the site does not respond. A dead link may still look alive, so a
     /// second one is tried.
     async fn ask_site_for(&self, member: &MeshMember, site: NodeKey, scope: ScopeId, blobs: &[Digest]) -> Vec<bool> {
         for _ in 0..2 {

@@ -1,4 +1,4 @@
-//! Manifests that are fetched before anybody asks: all of them, or those that belong to images stored here.
+//! Prefetching of manifests: all of them, or those that belong to images stored here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,10 +19,10 @@ const AT_ONCE: usize = 8;
 /// Manifests read from the store at once.
 const PAGE: usize = 1024;
 
-/// Between two looks for retries while nothing is written here.
+/// The interval between checks for retries while nothing is written here.
 const LOOK: Duration = Duration::from_secs(20);
 
-/// Whether a site may let others in. Such a site keeps all manifests unless it is configured otherwise.
+/// Whether a site may admit others to the mesh. Such a site keeps all manifests unless it is configured otherwise.
 pub(super) fn is_authority(trust: &MeshTrust, node: &NodeKey) -> bool {
     trust.sound_grants(node).any(|grant| trust.allows(&grant, GrantAction::Issue, &ScopeId::trust(trust.mesh()), None))
 }

@@ -1,4 +1,4 @@
-//! Which sites are asked for content, in which order, and why.
+//! Selection and ordering of the sites to ask for content, with the reason for each.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const HINTED: usize = 4;
 /// Most sites that are asked because they pushed an image or are authorities.
 const KEEPERS: usize = 6;
 
-/// For this long after its start, a node has not heard yet which sites are online.
+/// The period after start during which a node does not yet know which sites are online.
 const STARTING: Duration = Duration::from_secs(5);
 
 /// Moves `keepers` directly behind the first `hinted` candidates. A short list has all sites that are present, so only a

@@ -1,7 +1,7 @@
 //! One download: from a source into an upload session, then a blob. Owns the session while it runs.
 //!
-//! A source that breaks off is followed by the next, from the byte reached, and a broken link is waited for while a client
-//! waits. The session is saved as it grows, so a later download of the digest goes on from there, also after a crash.
+//! If a source fails, the next continues from the offset reached. While a client waits, the download waits for a broken
+//! link. The session is saved as it grows, so a later download of the digest resumes it, even after a crash.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,16 +26,16 @@ use storage::uploads::{NewUpload, StagedBlob, StagingError, Writer};
 /// Most bytes fetched again after the process was killed.
 const SAVED_EVERY: u64 = 1 << 20;
 
-/// The session is also saved after this time: on a slow link each byte is dear, and a save costs nothing.
+/// The session is also saved after this time: on a slow link each byte is expensive, and a save is cheap.
 const SAVED_AFTER: Duration = Duration::from_millis(200);
 
-/// Pieces between source and disk.
+/// The chunks buffered between source and disk.
 const PIPE: usize = 4;
 
 /// Most bytes taken from the pipe before they are written.
 const GULP: usize = 256 * 1024;
 
-/// Most attempts in a row that bring nothing, each at another site.
+/// The most consecutive attempts without progress, each at another site.
 const ATTEMPTS: usize = 32;
 
 /// The time for which a download waits for a broken link while a client waits, and the pause between two attempts.
@@ -45,36 +45,36 @@ const RETRY: Duration = Duration::from_millis(250);
 /// A site that has asked within this time counts as a waiting client.
 const STILL_ASKING: Duration = Duration::from_secs(5);
 
-/// The side of a download that tells its readers.
+/// The sender of a download's progress to its readers.
 pub(super) struct Progress {
     pub(super) state: watch::Sender<State>,
     pub(super) sharing: Arc<Sharing>,
 }
 
-/// How far a download has come.
+/// The progress of a download.
 #[derive(Clone, Debug)]
 pub(super) enum State {
     /// No source has answered.
     Waiting,
-    /// It comes; so many bytes are in the file.
+    /// Data is arriving.
     Coming {
-        /// The file, and how long it will be.
+        /// The file and its final length.
         blob: OpenBlob,
-        /// Bytes that are there.
+        /// The bytes written so far.
         to: u64,
     },
-    /// All of it came, and it is what its name says. A crash may still lose it.
+    /// The blob is complete and matches its digest. A crash may still lose it.
     Verified(OpenBlob),
     /// The same, and it is durable.
     Here(OpenBlob),
-    /// The same, but it could not be kept: who follows it has it all the same.
+    /// The same, but it could not be stored. Current readers still get it.
     Unkept(OpenBlob, FetchError),
-    /// No more will come.
+    /// The download has failed.
     Failed(FetchError),
 }
 
 impl State {
-    /// What can be read, once something can.
+    /// The blob's file, once it can be read.
     pub(super) const fn blob(&self) -> Option<&OpenBlob> {
         match self {
             Self::Waiting | Self::Failed(_) => None,
@@ -83,14 +83,14 @@ impl State {
     }
 }
 
-/// The writer of a download, and where its bytes can be read.
+/// The writer of a download, and the file from which its bytes can be read.
 struct Desk {
     writer: Writer,
     file: Arc<dyn File>,
 }
 
 impl Inner {
-    /// Runs a download to its end, and tells all who follow.
+    /// Runs a download to its end, and notifies its readers.
     pub(super) async fn download(
         &self,
         wanted: &WantedContent,
@@ -105,7 +105,7 @@ impl Inner {
         let state = match trail.ended(outcome) {
             Ok(blob) => State::Here(blob),
             Err(why) => {
-                // Replication reports its own failures, and a pause is none.
+                // Replication reports its own failures, and a pause is not a failure.
                 if pace.borrow().is_none() {
                     tracing::warn!(digest = %wanted.digest, repository = %wanted.repository, %why,
                         "a blob could not be fetched");
@@ -154,7 +154,7 @@ impl Inner {
             return Err(why);
         }
         if desk.writer.agrees(&wanted.digest).await? {
-            // Nobody who pulls has to wait for this node's disk.
+            // Clients do not have to wait for this node's disk.
             let blob = OpenBlob { file: Arc::clone(&desk.file), size: desk.writer.info().offset };
             tell.send_replace(State::Verified(blob));
         }
@@ -176,7 +176,7 @@ impl Inner {
         }
     }
 
-    /// The blob, when the download before this one ended after somebody had looked for it in vain, and before he came here.
+    /// Returns the blob if the previous download finished between the caller's cache miss and the start of this one.
     async fn ended(&self, wanted: &WantedContent) -> Result<Option<OpenBlob>, FetchError> {
         let store = &self.parts.store;
         let named = store.meta().scope(&wanted.repository.project()).await.map_err(StoreError::from)?;
@@ -188,7 +188,7 @@ impl Inner {
         Ok(store.open(&wanted.digest)?.filter(|open| open.size == row.size))
     }
 
-    /// The session an earlier download left, or a new one.
+    /// Resumes the session that an earlier download left, or starts a new one.
     async fn desk(&self, wanted: &WantedContent) -> Result<Desk, FetchError> {
         let uploads = self.parts.store.uploads();
         loop {
@@ -196,14 +196,14 @@ impl Inner {
             let had = writer.info().offset;
             match writer.share().await {
                 Ok(file) => return Ok(Desk { writer, file }),
-                // What a crash left was not whole: the session is gone, and the next one is another.
+                // A crash left the session incomplete. It is gone now, and the next attempt starts a new one.
                 Err(StagingError::Unknown) if had > 0 => {}
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
-    /// Takes bytes from the sources, one after the other, until all are there.
+    /// Reads from the sources, one after the other, until the blob is complete.
     async fn fill(
         &self,
         desk: &mut Desk,
@@ -254,7 +254,7 @@ impl Inner {
         }
     }
 
-    /// Takes what one source gives. The outer error is ours, the inner one the source's.
+    /// Writes the data from one source. The outer error is local, the inner one the source's.
     async fn take(
         &self,
         desk: &mut Desk,
@@ -318,7 +318,7 @@ impl Inner {
                 break outcome;
             }
         };
-        // Whatever else a source had to say after the last byte: the digest decides.
+        // Errors after the last byte are ignored: the digest decides.
         Ok(match ended {
             _ if at == size => Ok(()),
             Ok(()) => Err(SourceError::Broken(format!("a source ended at {at} of {size} bytes"))),
@@ -345,13 +345,13 @@ impl Inner {
         out
     }
 
-    /// Makes it a blob of every repository that wants it.
+    /// Commits the blob to every repository that requested it.
     async fn keep(&self, wanted: &WantedContent, staged: StagedBlob) -> Result<(), FetchError> {
         self.parts.store.commit_fetched(staged, (&wanted.repository, wanted.project), self.act()).await?;
         self.hand_round(wanted).await
     }
 
-    /// Makes a blob that one repository has part of the others that want it, and ends the download.
+    /// Links a blob from one repository into the others that requested it, and ends the download.
     async fn hand_round(&self, wanted: &WantedContent) -> Result<(), FetchError> {
         let key = (wanted.ground.clone(), wanted.digest);
         let mut done = (wanted.repository.clone(), wanted.project);
@@ -362,7 +362,7 @@ impl Inner {
                     running.repositories.remove(&done);
                     running.repositories.first().cloned()
                 });
-                // Who comes from now on finds the blob.
+                // Later callers find the blob in the store.
                 if left.is_none() {
                     downloads.remove(&key);
                 }
@@ -384,7 +384,7 @@ impl Inner {
     }
 }
 
-/// A principal of its own for each download: NUL stands in nobody's name.
+/// Each download has its own principal; no real name contains NUL.
 fn begin(wanted: &WantedContent) -> NewUpload {
     let WantedContent { repository, digest, ground, .. } = wanted;
     NewUpload { principal: owner(ground, digest).into(), repository: repository.clone(), algorithm: digest.algorithm() }
@@ -398,7 +398,7 @@ fn owner(ground: &FetchBasis, digest: &Digest) -> String {
     }
 }
 
-/// Of two reasons the one that leaves more hope: who was not reached may have it.
+/// Merges two errors, preferring unreachable over absent: an unreachable source may have the blob.
 fn worse(known: FetchError, error: SourceError) -> FetchError {
     match error {
         SourceError::Absent(_) => known,

@@ -1,4 +1,5 @@
-//! Reading along: one who follows a download at its own pace. Owns a place in the file and a view of how far that goes.
+//! A reader that follows a download at its own pace. State: a position in the file, and a view of the download's
+//! progress.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use super::download::State;
 use super::{ContentSource, Download, Fetch, FetchError};
 use storage::blobs::OpenBlob;
 
-/// A blob while it comes. Cheap to clone.
+/// A reader of a blob that is being downloaded. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct DownloadReader {
     download: Download,
@@ -38,7 +39,7 @@ impl DownloadReader {
         }
     }
 
-    /// One that begins before the first byte, of a blob whose length is known.
+    /// Creates a reader before the first byte arrives, for a blob of known length.
     pub(super) const fn early(download: Download, size: u64) -> Self {
         Self { download, sources: None, size, file: None }
     }
@@ -72,17 +73,17 @@ impl DownloadReader {
         self.size
     }
 
-    /// The file its bytes are in, up to where [`DownloadReader::beyond`] said.
+    /// The blob's file, valid up to the offset that [`DownloadReader::beyond`] returned.
     #[must_use]
     pub const fn file(&self) -> Option<&Arc<dyn File>> {
         self.file.as_ref()
     }
 
-    /// Waits until more than the first `at` bytes may be read, and says how many. The last group is held back until the
-    /// digest is verified, so nobody ever has the whole of a blob that is not what its name says.
+    /// Waits until more than the first `at` bytes may be read, and returns how many. The last group is held back until
+    /// the digest is verified, so no client ever gets all of a blob that does not match its digest.
     ///
     /// # Errors
-    /// [`FetchError`]: no more will come.
+    /// [`FetchError`]: no more data will arrive.
     pub async fn beyond(&mut self, at: u64) -> Result<u64, FetchError> {
         let size = self.size;
         loop {
@@ -105,10 +106,10 @@ impl DownloadReader {
         }
     }
 
-    /// Waits until all of it is here, verified and durable.
+    /// Waits until the blob is complete, verified and durable.
     pub async fn whole(mut self) -> Result<OpenBlob, FetchError> {
         let size = self.size;
-        // Of an empty blob there is nothing to wait for but the end.
+        // An empty blob has no data to wait for, only the end of the download.
         loop {
             match &*self.download.state.borrow_and_update() {
                 State::Here(blob) => return Ok(OpenBlob { file: Arc::clone(&blob.file), size }),

@@ -24,11 +24,11 @@ use super::{Fetch, FetchBasis, SourceError, SourceGround, SourceReply, TrafficLi
 /// The longest wait for the sites behind the same uplink.
 const LAN_ANSWERS: Duration = Duration::from_secs(2);
 
-/// The longest time that a helper may look for a source, and the pause between two questions to it.
+/// The longest time that a helper may look for a source, and the interval at which it is polled.
 const SEARCHING: Duration = Duration::from_secs(12);
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
-/// Most sites in between that are tried.
+/// The most intermediate sites that are tried.
 const MAX_BETWEEN: usize = 3;
 
 /// Marks that a download waits for a helper, which must then not wait for this site. Dropping it removes the mark.
@@ -94,7 +94,7 @@ impl Peers {
         let rank = |site: &NodeKey| uplink_rank(site, &wanted.digest);
         let own = rank(&self.fetch.0.parts.store.meta().author());
         let above = group.into_iter().filter(|site| lacking.contains(site) && rank(site) > own);
-        // A leader behind the same uplink has its place by rank.
+        // A leader behind the same uplink is already ordered by rank.
         let leader = self.throttle.pace().and_then(|pace| pace.region_leader());
         let leader = leader.filter(|site| self.fetch.link_to(site) != TrafficLink::Lan && self.may_ask(site, wanted));
         let helpers = above.map(|site| (site, SourceGround::FetchesForUplink));
@@ -109,7 +109,8 @@ impl Peers {
         None
     }
 
-    /// One of the sites that answered, and lack the blob, fetches it. Authorities go first, since most sites reach them.
+    /// Fetches through one of the sites that responded but lack the blob. Authorities go first, since most sites reach
+    /// them.
     pub(super) async fn through_site_between(&self, search: &Search<'_>, lacking: &[NodeKey]) -> Option<Found> {
         let trust = self.fetch.0.parts.store.meta().trust();
         let is_fit = |site: &NodeKey| !self.fetch.is_metered(site) && self.may_ask(site, search.wanted);

@@ -1,7 +1,7 @@
-//! Tells other sites which images are stored here, as a hint whom to ask.
+//! Announces to other sites which images are stored here, as a hint for choosing sources.
 //!
-//! State: [`Told`], in memory. All stored images are read once at the start, and then only those that the store reports as
-//! changed.
+//! State: [`Told`], in memory. All stored images are read once at the start, and then only those that the store reports
+//! as changed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,11 +24,11 @@ const RETRY: Duration = Duration::from_secs(600);
 /// Repositories, or images of one, read at once.
 const PAGE: usize = 256;
 
-/// For each announced image, the repositories that hold it. Other sites hear of the best state in a project.
+/// For each announced image, the repositories that hold it. Other sites receive the best state in a project.
 type Told = BTreeMap<Digest, Vec<(RepositoryName, ScopeId, HoldingState)>>;
 
 impl Fetch {
-    /// Tells others what is here, as long as it is polled.
+    /// Announces the stored images, as long as it is polled.
     pub async fn tell_holdings(&self) {
         let (mut told, mut is_current) = (Told::new(), false);
         loop {
@@ -49,7 +49,7 @@ impl Fetch {
         }
     }
 
-    /// Looks at every image that was announced or is stored.
+    /// Checks every image that was announced or is stored.
     async fn tell_all(&self, member: &MeshMember, told: &mut Told) -> Result<(), MetaError> {
         let mut announced = Vec::new();
         for (image, places) in &*told {
@@ -104,7 +104,7 @@ impl Fetch {
         Ok(())
     }
 
-    /// How an image is here; one of which only the manifest is, is no better than none.
+    /// Returns how much of an image is stored. A manifest alone counts as nothing.
     async fn holding(&self, repository: &RepositoryName, image: Digest) -> Result<Option<HoldingState>, MetaError> {
         let meta = self.0.parts.store.meta();
         if meta.manifest(repository, &Reference::Digest(image)).await?.is_none() {

@@ -51,7 +51,7 @@ pub(super) struct ManifestDownloads {
 #[derive(Debug, Default)]
 struct State {
     running: BTreeMap<Item, Outcome>,
-    /// How often each failed, and when it is due again.
+    /// The failure count and next retry time of each manifest.
     failed: BTreeMap<Item, (u32, Duration)>,
 }
 
@@ -88,7 +88,7 @@ impl ManifestDownloads {
         self.state().running(item)
     }
 
-    /// When to try again a manifest whose last download failed. Pulls try at once.
+    /// Returns the retry time of a manifest whose last download failed. Pulls retry at once.
     pub(super) fn retry_at(&self, item: &Item) -> Option<Duration> {
         self.state().failed.get(item).map(|(_, due)| *due)
     }
@@ -128,7 +128,7 @@ impl Fetch {
         Ok(self.0.parts.store.meta().manifest(repository, &Reference::Digest(*digest)).await?.is_some())
     }
 
-    /// Fetches a manifest for another site. A recent failure counts as the answer, so orders do not circle.
+    /// Fetches a manifest for another site. A recent failure is not retried, so such requests can't loop.
     pub async fn manifest_on_order(&self, repository: &RepositoryName, digest: &Digest) {
         let due = self.0.manifests.retry_at(&(repository.clone(), *digest));
         if due.is_none_or(|due| due <= self.0.parts.clock.monotonic()) {
@@ -148,7 +148,7 @@ impl Fetch {
         }
     }
 
-    /// The download goes on when its callers hang up.
+    /// Starts a download, which continues if its callers disconnect.
     pub(super) fn start(&self, item: Item, slot: OwnedSemaphorePermit) -> Outcome {
         let mut state = self.0.manifests.state();
         if let Some(running) = state.running(&item) {
@@ -244,7 +244,7 @@ impl Fetch {
         Ok(taken.then_some(parsed))
     }
 
-    /// Those that do not arrive now are fetched when somebody asks for them.
+    /// Fetches a manifest's small blobs. Those that do not arrive now are fetched on demand.
     async fn small_blobs(&self, repository: &RepositoryName, manifest: &Manifest) {
         for digest in first_small_blobs(manifest) {
             if let Err(why) = self.whole_blob(repository, &digest).await {
@@ -262,7 +262,7 @@ fn first_small_blobs(manifest: &Manifest) -> Vec<Digest> {
     small.take(MAX_SMALL_BLOBS).map(|blob| blob.digest).collect()
 }
 
-/// All of a manifest, in memory.
+/// Reads a whole manifest into memory.
 async fn whole(
     source: &dyn ContentSource,
     wanted: &WantedContent,

@@ -64,35 +64,35 @@ pub use traffic::{TrafficCount, TrafficDirection, TrafficLink};
 pub use trail::{SourceGround, SourceReply, TransferRecord, TransferSubject};
 pub use transfers::{MAX_TRANSFERS, TransferTrail};
 
-/// Downloads at the same time, from other sites and as many from registries outside: who waits for one kind is not in the
-/// way of the other. Each takes about a MiB of memory; those above wait.
+/// The limit on concurrent downloads. It applies separately to other sites and to upstream registries, so that neither
+/// kind blocks the other. Each download takes about a MiB of memory; further ones wait.
 const DOWNLOADS: WorkLimits = WorkLimits::for_pulls(128, 96);
 
-/// Longest wait of a reader for the first word of any site. The download goes on without it.
+/// A reader's timeout for the first response of any site. The download continues without the reader.
 const BEGINS: Duration = Duration::from_secs(30);
 
-/// The same for registries outside, which take only so many at once: longer than anybody waits for his turn there.
+/// The same for upstream registries, which limit concurrent requests. It is longer than any wait in their queues.
 const BEGINS_OUTSIDE: Duration = Duration::from_secs(150);
 
-/// After this who wants a blob of known length from outside is told that it comes, whatever it waits for.
+/// The time after which a reader of an upstream blob of known length is returned, even if no data has arrived.
 const EARLY: Duration = Duration::from_secs(4);
 
-/// Why content that is not here did not come.
+/// The reason that a fetch failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum FetchError {
-    /// Whoever could be asked does not have it.
+    /// No source that could be asked has it.
     #[error("the content is not stored here, and no reachable source has it")]
     Absent,
-    /// Somebody who may have it can't be asked.
+    /// A source that may have it is unreachable.
     #[error("the content is not stored here and can't be fetched at the moment: {0}")]
     Unreachable(String),
-    /// What came was something else.
+    /// The received content was wrong.
     #[error("the fetched content does not match the requested digest: {0}")]
     Wrong(String),
-    /// There is no room for it, or the disk failed.
+    /// There is no space for it, or the disk failed.
     #[error("the content can't be stored here: {0}")]
     Unkept(String),
-    /// A policy keeps it out of this site's region, so nobody was asked.
+    /// A policy keeps it out of this site's region, so no source was asked.
     #[error(transparent)]
     Forbidden(#[from] Box<ResidencyRefusal>),
 }
@@ -121,22 +121,22 @@ impl From<LostTask> for FetchError {
     }
 }
 
-/// What a fetch is made of.
+/// The dependencies of the fetch service.
 #[derive(Debug)]
 pub struct OpenFetch {
-    /// Where content goes.
+    /// The store for fetched content.
     pub store: Arc<Store>,
-    /// Which projects there are.
+    /// The directory of projects.
     pub directory: Arc<Directory>,
-    /// The way to other sites.
+    /// The access to other sites.
     pub site: Arc<Site>,
-    /// Where downloads run.
+    /// The task scope in which downloads run.
     pub scope: TaskScope,
-    /// Time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
 }
 
-/// See the module. Cheap to clone.
+/// The service that fetches content not stored at this node. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Fetch(Arc<Inner>);
 
@@ -159,7 +159,7 @@ struct Inner {
     started: Duration,
 }
 
-/// Which download: two of one digest have nothing to do with each other when their grounds differ.
+/// The key of a download. Two downloads of one digest are independent if their bases differ.
 type Key = (FetchBasis, Digest);
 
 /// A repository that is to have a blob, and the scope of its project when that is known.
@@ -177,7 +177,7 @@ pub struct Download {
 #[derive(Debug)]
 struct Running {
     download: Download,
-    /// Who is to have the blob once it is here.
+    /// The repositories that get the blob once it is complete.
     repositories: BTreeSet<Whose>,
     pace: watch::Sender<paced::CurrentPace>,
     /// Whether paced downloads leave the link to it while it has no pace.
@@ -185,7 +185,7 @@ struct Running {
 }
 
 impl Fetch {
-    /// Nothing is being fetched yet.
+    /// Creates the service, with no downloads.
     #[must_use]
     pub fn new(parts: OpenFetch) -> Self {
         Self(Arc::new(Inner {
@@ -205,10 +205,10 @@ impl Fetch {
         }))
     }
 
-    /// A blob while it comes: joins the download that is on, or starts one from these sources, tried in this order.
+    /// Returns a reader of a blob. Joins its running download, or starts one from these sources, tried in order.
     ///
     /// # Errors
-    /// [`FetchError`], when it is clear before its first byte that none will come, or none did in time.
+    /// [`FetchError`] if the download fails before its first byte, or that byte does not arrive in time.
     pub async fn blob(
         &self,
         wanted: WantedContent,
@@ -241,7 +241,7 @@ impl Fetch {
             FetchBasis::Project(_) | FetchBasis::Repository(..) => BEGINS,
             FetchBasis::Upstream(_) => BEGINS_OUTSIDE,
         };
-        // Of another site it is soon known whether it has it, and then a refusal says more than a body that ends too early.
+        // Another site soon reports whether it has the blob, and then an error is more useful than a truncated body.
         let size = wanted.size.filter(|_| matches!(wanted.ground, FetchBasis::Upstream(_)));
         let clock = &self.0.parts.clock;
         let download = self.join(wanted, sources.clone(), watch::Sender::new(None));
@@ -249,7 +249,7 @@ impl Fetch {
         let reader = tokio::select! {
             biased;
             reader = DownloadReader::begin(download.clone()) => reader?,
-            // Clients wait for bytes much longer than for the head of an answer.
+            // Clients wait much longer for the body than for the response headers.
             () = early, if size.is_some() => DownloadReader::early(download, size.unwrap_or_default()),
             () = late => return Err(FetchError::Unreachable(format!("no data arrived within {} s", begins.as_secs()))),
         };
@@ -265,7 +265,7 @@ impl Fetch {
         let (key, wanted) = ((wanted.ground.clone(), wanted.digest), Arc::new(wanted));
         let whose = (wanted.repository.clone(), wanted.project);
         let mut downloads = self.0.downloads();
-        // One whose task was lost has nobody to end it.
+        // A download whose task was lost would never finish.
         if let Some(running) = downloads.get_mut(&key).filter(|running| running.download.state.has_changed().is_ok()) {
             running.repositories.insert(whose);
             let joining = pace.borrow().clone();
@@ -308,7 +308,7 @@ impl Fetch {
         self.0.downloads().keys().any(|(_, digest)| digest == blob)
     }
 
-    /// How many downloads are on.
+    /// The number of running downloads.
     #[must_use]
     pub fn running(&self) -> usize {
         self.0.downloads().len()

@@ -1,7 +1,7 @@
-//! Downloads that nobody waits for, at a pace: each range of bytes is requested only once a [`DownloadPace`] allows it, so
-//! the pace binds the bytes on the link. A caller without a pace who joins such a download lifts the pace at once.
+//! Rate-limited background downloads. Each range of bytes is requested only once a [`DownloadPace`] allows it, so the
+//! limit applies to the bytes on the link. An unlimited caller that joins such a download lifts the limit at once.
 //!
-//! State: the pace of each running download, in the table of downloads.
+//! State: the rate limit of each running download, in the table of downloads.
 
 use std::fmt::Debug;
 use std::ops::Range;
@@ -22,9 +22,9 @@ use super::{DownloadReader, Fetch, FetchError, Inner, download};
 const RESTS: usize = 20;
 const REST: Duration = Duration::from_millis(100);
 
-/// Decides when the bytes of a download may move.
+/// A rate limit that decides when the bytes of a download may be transferred.
 pub trait DownloadPace: Debug + Send + Sync + 'static {
-    /// Of two paces that want one blob, the greater one applies.
+    /// The priority. If two rate limits apply to one blob, the higher rank wins.
     fn rank(&self) -> (i32, u64);
 
     /// Waits until the first bytes of a range may be requested, and charges them: all, or whole groups. An error pauses the
@@ -34,7 +34,7 @@ pub trait DownloadPace: Debug + Send + Sync + 'static {
     /// Returns bytes that were allowed and that no site began to send.
     fn give_back(&self, bytes: u64);
 
-    /// Notes that `bytes` arrived, and that the content is now here up to `offset`.
+    /// Records that `bytes` arrived, and that the content is now here up to `offset`.
     fn arrived(&self, digest: &Digest, offset: u64, bytes: u64);
 
     /// Returns the reason when even a range that is under way must end.
@@ -51,28 +51,28 @@ pub trait DownloadPace: Debug + Send + Sync + 'static {
     }
 }
 
-/// The pace of a download; `None`: full speed.
+/// The rate limit of a download; `None`: full speed.
 pub(super) type CurrentPace = Option<Arc<dyn DownloadPace>>;
 
-/// Whether the pace of a caller who joins a download replaces the one that it has.
+/// Whether the rate limit of a caller that joins a download replaces the current one.
 pub(super) fn outranks(joining: &CurrentPace, current: &CurrentPace) -> bool {
     current.as_ref().is_some_and(|current| joining.as_ref().is_none_or(|joining| joining.rank() > current.rank()))
 }
 
-/// Bytes that may be requested. Unless they are spent, they go back to the pace.
+/// Bytes that may be requested. Unspent bytes are refunded to the rate limit.
 pub(super) struct AllowedRange {
     pub(super) length: u64,
     pace: CurrentPace,
 }
 
 impl AllowedRange {
-    /// Gives back the bytes beyond `length`.
+    /// Refunds the bytes beyond `length`.
     pub(super) fn shorten(&mut self, length: u64) {
         drop(Self { length: self.length.saturating_sub(length), pace: self.pace.clone() });
         self.length = self.length.min(length);
     }
 
-    /// Notes that some of them have arrived, and that the content is here up to `offset`.
+    /// Records that some of the bytes have arrived, and that the content is here up to `offset`.
     pub(super) fn spend(&mut self, digest: &Digest, offset: u64, bytes: u64) {
         self.length = self.length.saturating_sub(bytes);
         self.pace.iter().for_each(|pace| pace.arrived(digest, offset, bytes));
@@ -92,7 +92,7 @@ impl Drop for AllowedRange {
     }
 }
 
-/// Follows the pace of one download. The default is full speed.
+/// Tracks the rate limit of one download. The default is full speed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Throttle(Option<watch::Receiver<CurrentPace>>);
 
@@ -109,7 +109,7 @@ impl Throttle {
         if self.pace().is_some() { TransferClass::Replication } else { TransferClass::Pull }
     }
 
-    /// Whether a second source would bring nothing.
+    /// Whether the rate is limited, so that a second source would not help.
     pub(super) fn is_rate_limited(&self) -> bool {
         self.pace().is_some_and(|pace| (1..u64::MAX).contains(&pace.rank().1))
     }
@@ -144,7 +144,7 @@ impl Throttle {
         Ok(AllowedRange { length: range.end - range.start, pace: None })
     }
 
-    /// Returns when the present pace ends the download in the middle of a range.
+    /// Returns when the current rate limit ends the download in the middle of a range.
     pub(super) async fn halted(&self) -> SourceError {
         let mut paces = self.0.clone();
         while let Some(paces) = &mut paces {
@@ -165,7 +165,7 @@ impl Inner {
         self.downloads().values().any(|running| running.is_large_from_site && running.pace.borrow().is_none())
     }
 
-    /// Takes a failed download out of the table, unless somebody with another pace has joined it meanwhile.
+    /// Removes a failed download from the table, unless a caller with another rate limit has joined it meanwhile.
     pub(super) fn gives_up(
         &self,
         wanted: &WantedContent,
@@ -185,10 +185,10 @@ impl Inner {
 }
 
 impl Fetch {
-    /// Fetches a blob of an image from other sites at a pace, unless the repository has it undamaged.
+    /// Fetches a blob of an image from other sites under a rate limit, unless the repository has it undamaged.
     ///
     /// # Errors
-    /// [`FetchError`], also when the pace pauses the download. What has arrived stays for the next call.
+    /// [`FetchError`], also when the limit pauses the download. The received data stays for the next call.
     pub async fn paced_blob(
         &self,
         repository: &RepositoryName,
@@ -205,7 +205,7 @@ impl Fetch {
         DownloadReader::begin(self.join(wanted, sources, pace)).await?.whole().await.map(drop)
     }
 
-    /// Fetches a manifest at a pace, without its small blobs, unless it is stored here.
+    /// Fetches a manifest under a rate limit, without its small blobs, unless it is stored here.
     pub async fn paced_manifest(
         &self,
         repository: &RepositoryName,

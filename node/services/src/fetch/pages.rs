@@ -1,4 +1,4 @@
-//! Fetches for answers that can also be given from records alone, such as a page of artifacts.
+//! Fetches for responses that can also be built from records alone, such as a page of artifacts.
 //!
 //! They wait for a bounded time, not at all while the site is cut off, and hold neither a slot for lists nor one for
 //! pulls.

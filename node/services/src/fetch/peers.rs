@@ -39,12 +39,13 @@ pub(super) struct Peers {
     history: Arc<Mutex<History>>,
 }
 
-/// The experience of one download with its sources.
+/// The history of one download's sources.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// The sites that gave bytes: the one root under which all came, and whether they claimed to have checked the digest.
+    /// The sites that sent bytes: the single root under which all came, and whether they claimed to have checked the
+    /// digest.
     pub(super) gave: BTreeMap<NodeKey, (Option<ContentRoot>, bool)>,
-    /// The bytes that they gave.
+    /// The bytes that they sent.
     pub(super) bytes: u64,
     /// The length of the blob.
     pub(super) size: u64,
@@ -59,7 +60,7 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Notes whether a search has reached a site. One that was a source before is waited for.
+    /// Records whether a search has reached a site. The download waits for a site that was a source before.
     pub(super) fn answered(&mut self, site: NodeKey, is_reached: bool) {
         if is_reached {
             self.cut_off.remove(&site);
@@ -151,7 +152,7 @@ impl Peers {
         PeerSource::new(&self.fetch, &self.member, site, supply)
     }
 
-    /// Whether a site may be told of a blob and be trusted with it, although it is not known to have it.
+    /// Whether a site may learn of a blob and be trusted with it, although it is not known to have it.
     pub(super) fn may_ask(&self, site: &NodeKey, wanted: &WantedContent) -> bool {
         *site != self.fetch.0.parts.store.meta().author()
             && !self.passed.contains(site)
@@ -159,7 +160,7 @@ impl Peers {
             && wanted.project.is_some_and(|project| self.fetch.may_hold(site, &project, &wanted.repository))
     }
 
-    /// The terms of a request now.
+    /// The current terms for a request.
     pub(super) fn terms(&self, state: ReceiverState, is_part: bool) -> SwarmTerms {
         let upload = if self.fetch.is_metered_here() { 0 } else { self.member.upload_rate() };
         SwarmTerms { supply: Supply::Stored, class: self.throttle.class(), state, upload, is_part }
@@ -235,8 +236,9 @@ impl ContentSource for Peers {
         })
     }
 
-    /// If all bytes came under one root, every site that vouched for it has lied. Otherwise it is not known which bytes were
-    /// wrong, and only this blob is held against those that did not keep to the root of the records.
+    /// Assigns blame for a digest mismatch. If all bytes came under one root, every site that vouched for it has lied.
+    /// Otherwise the wrong bytes can't be attributed, and the sites that deviated from the root in the records become
+    /// suspects for this blob only.
     fn misled(&self, wanted: &WantedContent) {
         let History { gave, bytes, size, .. } = std::mem::take(&mut *self.history());
         let roots: BTreeSet<_> = gave.values().map(|(root, _)| *root).collect();

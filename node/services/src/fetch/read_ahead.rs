@@ -17,7 +17,7 @@ use crate::mesh::blobs::read_part;
 const MAX_PART: u64 = 5 << 20;
 const MIN_BLOB: u64 = 2 << 20;
 
-/// Such ranges in memory at once.
+/// The most such ranges in memory at once.
 pub(super) const AT_ONCE: usize = 16;
 
 /// A range that keeps its slot until the client has taken it.
@@ -79,7 +79,7 @@ impl Fetch {
         // A snapshotter reads thousands of ranges, which would push the downloads out of the log.
         let trail = self.begin_transfer(TransferSubject::of(wanted, TransferKind::Blob));
         trail.forget();
-        // The sources of the download remember who gave its bytes.
+        // The download's sources track which sites sent its bytes.
         let sites = if is_upstream { None } else { Some(self.site_sources(Throttle::default(), Vec::new())) };
         for source in sites.as_deref().unwrap_or(sources) {
             let read = async {

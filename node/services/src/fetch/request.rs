@@ -13,17 +13,17 @@ use protocol::identity::NodeKey;
 use super::{Fetch, SourceError};
 use crate::mesh::damage;
 
-/// The longest time for a link to a site, with an introduction or a relay.
+/// The timeout for connecting to a site, including an introduction or a relay.
 const REACH: Duration = Duration::from_secs(6);
 
 /// The silence after which a link is dialled anew, if that is more than four round trips. A source that waits for data
 /// itself answers sooner.
 const SILENCE: Duration = Duration::from_secs(3);
 
-/// The time between two looks at a link.
+/// The interval between checks of a link.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// The longest time for the report of a damaged blob.
+/// The timeout for reporting a damaged blob.
 const REPORT: Duration = Duration::from_secs(20);
 
 /// The failure of a request.
@@ -33,7 +33,7 @@ pub(super) enum RequestError {
     Relinked,
     /// The site can't be reached.
     Unreachable(String),
-    /// The site has answered badly. The flag says whether that has made it or its copy a suspect.
+    /// The site sent a bad response. The flag says whether that has made it or its copy a suspect.
     Fault(PeerBlobError, bool),
 }
 
@@ -57,7 +57,7 @@ pub(super) struct PeerSource {
     /// The copies that it is asked for.
     pub(super) supply: Supply,
     link: Mutex<Option<Link>>,
-    /// New links since the last answer. Each doubles the patience, since the site may merely be slow.
+    /// The new links since the last response. Each doubles the timeout, since the site may merely be slow.
     redials: AtomicU32,
 }
 

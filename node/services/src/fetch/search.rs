@@ -1,7 +1,7 @@
-//! The search for a site that has stored a blob: the likeliest is asked first, the next one soon after, and the first that
-//! has it wins. Content counts as absent only when every site that may hold the project has said so.
+//! The search for a site that has stored a blob: the likeliest is asked first, the next one soon after, and the first
+//! that has it wins. Content counts as absent only when every site that may hold the project has confirmed that.
 //!
-//! State: [`LinkShares`] owns the places at each site.
+//! State: [`LinkShares`] owns the slots for each site.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -25,10 +25,10 @@ use super::request::PeerSource;
 use super::{Fetch, SourceError, SourceReply};
 use crate::mesh::some;
 
-/// The time for which one site is waited for before the next is asked as well.
+/// The time to wait for one site before also asking the next.
 pub(super) const HEDGE: Duration = Duration::from_millis(400);
 
-/// The same for a paced download. Two sites that both answer would spend its budget twice.
+/// The same for a rate-limited download. Two sites that both respond would spend its budget twice.
 const PACED_HEDGE: Duration = Duration::from_secs(2);
 
 /// The same before a suspect is asked.
@@ -37,7 +37,7 @@ pub(super) const DOUBT: Duration = Duration::from_secs(4);
 /// Longest wait for all of them.
 const ANSWERS: Duration = Duration::from_secs(20);
 
-/// A site reads for only so many requests of a link at once. One place stays free for small content.
+/// A site serves a limited number of concurrent requests per link. One slot stays free for small content.
 const FROM_SITE: WorkLimits = WorkLimits::for_pulls(exchange::AT_ONCE - 1, exchange::AT_ONCE * 3 / 4);
 
 /// Each project's share of the downloads from one site.
@@ -45,7 +45,7 @@ const FROM_SITE: WorkLimits = WorkLimits::for_pulls(exchange::AT_ONCE - 1, excha
 pub(super) struct LinkShares(Mutex<BTreeMap<NodeKey, WorkSlots>>);
 
 impl LinkShares {
-    /// Small content needs no place.
+    /// Acquires a slot. Small content needs none.
     async fn take(&self, peer: NodeKey, project: ScopeId, size: Option<u64>) -> Result<Option<WorkSlot>, SourceError> {
         if size.is_some_and(|size| size <= GROUP as u64) {
             return Ok(None);
@@ -62,13 +62,13 @@ impl LinkShares {
 pub(super) type Answer = (NodeKey, Result<Found, SourceError>);
 
 impl Fetch {
-    /// Whether a site that may hold this repository's images is known to be away.
+    /// Whether a site that may hold this repository's images is known to be offline.
     pub async fn misses_a_site(&self, repository: &RepositoryName) -> bool {
         let Some(scope) = self.scope_of(repository) else { return false };
         !self.away(&scope).await.is_empty()
     }
 
-    /// The sites that may hold a project and are away.
+    /// The sites that may hold a project and are offline.
     async fn away(&self, scope: &ScopeId) -> Vec<NodeKey> {
         let site = &self.0.parts.site;
         let Some(member) = site.member() else { return Vec::new() };
@@ -77,8 +77,8 @@ impl Fetch {
         sites.iter().filter(is_away).map(|seen| seen.key).collect()
     }
 
-    /// Asks a site. One that has the blob under another root than is claimed gives it under its own: the digest decides in
-    /// the end.
+    /// Asks a site for a blob. A site that has it under a different root than claimed sends it under its own: the
+    /// digest decides in the end.
     async fn ask_for_offer(&self, source: Arc<PeerSource>, mut request: PeerBlobRequest) -> Result<Found, SourceError> {
         loop {
             let asked = self.0.parts.clock.monotonic();
@@ -134,11 +134,12 @@ impl Peers {
         let (mut waiting, mut failure, mut lacking, mut unreached) = (0_usize, None, Vec::new(), Vec::new());
         let mut late = clock.sleep(ANSWERS);
         loop {
-            // One more each time round: after an answer that was none, or when that takes long.
+            // Ask one more site in each round: after a negative response, or when the response is slow.
             if let Some(site) = next.next() {
                 waiting += 1;
                 trail.replied(&name(&site), SourceReply::Pending);
-                // Paced downloads mostly rest, and a part must not wait for whole blobs: neither uses a share.
+                // Rate-limited downloads are mostly idle, and a part must not wait for whole blobs: neither uses a
+                // share.
                 self.ask_one(site, (pace.is_none() && may_order).then_some(*project), request.clone(), tell.clone());
             } else if waiting == 0 {
                 break;
@@ -156,7 +157,7 @@ impl Peers {
                     self.history().answered(site, !matches!(answer, Err(SourceError::Unreachable(_))));
                     match answer {
                         Ok(found) => {
-                            // A site in between keeps a copy for the next one, which a circuit does not.
+                            // An intermediate site keeps a copy for the next requester; a relay circuit does not.
                             if may_order && found.offer.size > SMALL_BLOB && found.source.is_relayed()
                                 && let Some(between) = self.through_site_between(search, &lacking).await
                             {
@@ -180,7 +181,7 @@ impl Peers {
                 }
             }
         }
-        // Sites that are known to be away are not asked, and may have it.
+        // Sites that are known to be offline are not asked, and may have it.
         let away = self.fetch.away(project).await;
         if may_order
             && unreached.iter().any(|site| !away.contains(site))

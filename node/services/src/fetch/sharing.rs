@@ -1,4 +1,4 @@
-//! Downloads as other sites see them: served while they arrive, and started on a site's order.
+//! Sharing of downloads with other sites: they are served while they arrive, and started at a site's request.
 
 use std::io;
 use std::ops::Range;
@@ -49,7 +49,7 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// Notes that a source sends from `offset` on.
+    /// Records that a source sends from `offset` on.
     pub(super) fn resumes(&mut self, proof: Option<Proof>, offset: u64) {
         if self.proof.as_ref().map(|it| it.root) != proof.as_ref().map(|it| it.root) {
             self.proven_from = offset;
@@ -64,8 +64,8 @@ impl Sharing {
     }
 }
 
-/// The pace of a download for replication at other sites. It follows their requests, so their windows, rates and budgets
-/// bind it, and so do those of this site's own policy.
+/// The rate limit of a download for replication at other sites. It follows their requests, so their windows, rates and
+/// budgets apply, as do those of this site's own policy.
 #[derive(Debug)]
 struct DemandPace {
     limit: watch::Sender<u64>,
@@ -132,7 +132,7 @@ impl Fetch {
         self.0.helpers.lock().unwrap_or_else(PoisonError::into_inner).contains(&(blob, site))
     }
 
-    /// The running download that may serve a request. With `is_ordered`, the request also drives its pace.
+    /// The running download that may serve a request. With `is_ordered`, the request also drives its rate.
     #[must_use]
     pub fn download_for(&self, site: &NodeKey, request: &PeerBlobRequest, is_ordered: bool) -> Option<Download> {
         let downloads = self.0.downloads();
@@ -152,8 +152,8 @@ impl Fetch {
         Some(running.download.clone())
     }
 
-    /// Starts a download from other sites on the order of the last of the `passed` sites. `policy` is the pace of
-    /// replication at this site; `None` for a pull.
+    /// Starts a download from other sites at the request of the last of the `passed` sites. `policy` is this site's
+    /// replication rate limit; `None` for a pull.
     #[must_use]
     pub fn download_on_order(
         &self,

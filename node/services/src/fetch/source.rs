@@ -1,4 +1,4 @@
-//! Where content may come from: the contract between a download and whoever gives its bytes. Owns no state.
+//! The interface between a download and the sources of its bytes.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -14,60 +14,62 @@ use protocol::{ContentRoot, Digest, RepositoryName};
 
 use super::TransferTrail;
 
-/// An answer on its way.
+/// The future that a source returns.
 pub type SourceFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, SourceError>> + Send + 'a>>;
 
-/// By whose word a repository has a blob. Two that want one digest share a download only when it is the same: else a
-/// digest that somebody only knows, written into a manifest of his own, would bring him the bytes that others are fetching.
+/// The basis on which a repository is entitled to a blob. Requests for one digest share a download only if their basis
+/// is the same. Otherwise someone who merely knows a digest could name it in their own manifest and get the bytes that
+/// others are fetching.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FetchBasis {
     /// A project of the mesh.
     Project(ScopeId),
-    /// One repository of a project: no record shows that the manifest's author had the blob, so it is given only by a site
-    /// that has it in this very repository.
+    /// One repository of a project. No record shows that the manifest's author had the blob, so only a site that has it
+    /// in this same repository serves it.
     Repository(ScopeId, RepositoryName),
-    /// A registry outside, by its name here.
+    /// An upstream registry, by its local name.
     Upstream(Arc<str>),
 }
 
-/// Content that is not here and is to be.
+/// Content to be fetched.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WantedContent {
     /// The repository it will be part of.
     pub repository: RepositoryName,
-    /// The scope of its project: where the name is another's by the time it came, it is not kept. `None`: whichever has the name.
+    /// The scope of its project. If the name belongs to another project when the content arrives, it is not stored.
+    /// `None`: whichever project has the name.
     pub project: Option<ScopeId>,
-    /// What.
+    /// Its digest.
     pub digest: Digest,
-    /// Its length, where something says so.
+    /// Its length, if known.
     pub size: Option<u64>,
     /// Its content root, as the records claim.
     pub root: Option<ContentRoot>,
-    /// The image it is part of: who has that is likely to have this.
+    /// The image it is part of. A site that has the image is likely to have this.
     pub image: Option<Digest>,
-    /// By whose word.
+    /// The basis for fetching it.
     pub ground: FetchBasis,
 }
 
-/// Why a source did not give what was wanted, or not all of it.
+/// The reason that a source did not deliver all of the content.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SourceError {
-    /// It has been asked, and does not have it (for us).
+    /// It does not have the content, or does not offer it to us.
     #[error("{0} does not have it")]
     Absent(String),
-    /// It can't be asked, or not now.
+    /// It is unreachable, at least for now.
     #[error("{0}")]
     Unreachable(String),
-    /// It began and did not end, or gave what can't be right.
+    /// The transfer broke off, or its data was invalid.
     #[error("{0}")]
     Broken(String),
 }
 
-/// Content that comes.
+/// A stream of content from a source.
 pub struct ContentStream {
-    /// The length of the whole.
+    /// The total length of the content.
     pub size: u64,
-    /// Where in the whole the bytes begin: at or before the place asked for.
+    /// The offset of the first byte: at or before the requested one.
     pub at: u64,
     /// The bytes.
     pub pieces: Box<dyn Pieces>,
@@ -88,10 +90,10 @@ pub struct Proof {
     pub path: Vec<TreeNode>,
 }
 
-/// Bytes that come one after the other.
+/// A stream of chunks.
 pub trait Pieces: Send + 'static {
-    /// The next ones; `None` when the source has no more. Whoever gives them sees to it that this ends in time. It may be
-    /// dropped while it waits, and is then not asked again.
+    /// Returns the next chunk; `None` at the end. The implementation must time out by itself. The future may be dropped
+    /// while it waits, and then this is not called again.
     fn next(&mut self) -> SourceFuture<'_, Option<Bytes>>;
 
     /// The proof of the last piece, if the source verifies its pieces.
@@ -100,12 +102,12 @@ pub trait Pieces: Send + 'static {
     }
 }
 
-/// Somewhere content may come from.
+/// A source of content.
 pub trait ContentSource: Debug + Send + Sync + 'static {
-    /// Enters itself in the trail before any source is asked. One that stands for several does that in `open`.
+    /// Adds the source to the trail before any source is asked. A source that represents several does that in `open`.
     fn announce(&self, _trail: &TransferTrail) {}
 
-    /// Asks for content from this byte on, and notes in `trail` who answered what. Ends in time by itself.
+    /// Requests content from this offset on, and records the responses in `trail`. Times out by itself.
     fn open<'a>(
         &'a self,
         wanted: &'a WantedContent,
@@ -113,7 +115,7 @@ pub trait ContentSource: Debug + Send + Sync + 'static {
         trail: &'a TransferTrail,
     ) -> SourceFuture<'a, ContentStream>;
 
-    /// Asks for a part. The stream may begin before it, and go on behind it.
+    /// Requests a part. The stream may begin before it and continue after it.
     fn open_part<'a>(
         &'a self,
         wanted: &'a WantedContent,
@@ -123,21 +125,21 @@ pub trait ContentSource: Debug + Send + Sync + 'static {
         self.open(wanted, part.start, trail)
     }
 
-    /// Whether a link broke over which bytes were coming, so that a later attempt may succeed.
+    /// Whether a link broke during the transfer, so that a later attempt may succeed.
     fn awaits_link(&self) -> bool {
         false
     }
 
-    /// Whose share the download uses; `None`: that of its project.
+    /// The tenant whose share the download uses; `None`: its project.
     fn party(&self) -> Option<Party> {
         None
     }
 
-    /// Whether opening it again would ask somebody else than the one who just failed.
+    /// Whether reopening it would try a different source than the one that just failed.
     fn has_another_source(&self) -> bool {
         false
     }
 
-    /// What came of it did not have the digest: whoever gave it is to be believed less.
+    /// Reports that the received data did not match the digest, so that its sender is trusted less.
     fn misled(&self, wanted: &WantedContent);
 }

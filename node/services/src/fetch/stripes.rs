@@ -25,7 +25,7 @@ use super::search::Answer;
 use super::source::{Pieces, Proof, SourceError, SourceFuture, WantedContent};
 use super::{FetchBasis, SourceGround, SourceReply, TrafficLink, TransferTrail};
 
-/// The time between two looks at the clock.
+/// The interval between scheduler ticks.
 const TICK: Duration = Duration::from_millis(100);
 
 /// Pieces that wait between the links and the scheduler.
@@ -39,7 +39,7 @@ const RECRUITS: usize = 6;
 /// The time without data after which a source that is waiting for the blob itself is given up.
 const STARVED: Duration = Duration::from_secs(20);
 
-/// How often a range may overrun the time for a piece while its link is busy with earlier ones.
+/// The number of times that a range may overrun the time for a piece while its link is busy with earlier ones.
 const QUEUED_TIMEOUTS: u32 = 10;
 
 enum Event {
@@ -66,7 +66,7 @@ struct Running {
 }
 
 impl Drop for Running {
-    /// The bytes of a range that was answered and did not end well may have been on the link.
+    /// Forfeits the budget of a range that was answered but failed, because its bytes may have crossed the link.
     fn drop(&mut self) {
         self.allowed.iter_mut().filter(|_| self.offer.is_some()).for_each(AllowedRange::forfeit);
     }
@@ -75,7 +75,7 @@ impl Drop for Running {
 type Channel<T> = (mpsc::Sender<T>, mpsc::Receiver<T>);
 type Allowance = Pin<Box<dyn Future<Output = Result<AllowedRange, SourceError>> + Send>>;
 
-/// See the module.
+/// The transfer of one blob from one or more sites.
 pub(super) struct Stripes {
     peers: Peers,
     wanted: WantedContent,
@@ -98,7 +98,7 @@ pub(super) struct Stripes {
     recruits: Channel<Answer>,
     /// Sites that may have the blob too, and the time at which they are asked.
     others: (Vec<NodeKey>, Duration),
-    /// The wait for the pace, and its refusal.
+    /// The pending wait for the rate limit, and its refusal.
     allowance: Option<Allowance>,
     paused: Option<SourceError>,
     last_error: Option<SourceError>,
@@ -113,7 +113,7 @@ impl Stripes {
         let (Found { source, offer, first, mut others, place, helper }, now) = (found, peers.now());
         let (Search { wanted, request, trail, .. }, fetch) = (search, &peers.fetch);
         let root = offer.root.filter(|_| !matches!(wanted.ground, FetchBasis::Upstream(_)));
-        // Further sources must not be dearer than the first.
+        // Further sources must not be more expensive than the first.
         let link = fetch.link_to(&source.site);
         others.retain(|site| fetch.link_to(site) <= link && !fetch.is_metered(site) && peers.may_ask(site, wanted));
         others.truncate(if peers.throttle.is_rate_limited() { 0 } else { RECRUITS });
@@ -181,7 +181,7 @@ impl Stripes {
         };
         allowed.iter_mut().for_each(|allowed| allowed.shorten(length));
         let mut terms = self.peers.terms(range.state, self.request.terms.is_part);
-        // A LAN has room for all, and a part is needed at once.
+        // A LAN has capacity for all, and a part is needed at once.
         terms.state.insists |= terms.is_part || self.peers.fetch.link_to(&source.site) == TrafficLink::Lan;
         let offset = range.range.start - range.range.start % GROUP as u64;
         let request = PeerBlobRequest { offset, length, terms, ..self.request.clone() };
@@ -310,7 +310,7 @@ impl Stripes {
             } else if !self.scheduler.awaits_data()
                 && let Some(why) = self.paused.take()
             {
-                // Ranges that the pace has allowed are not cut off.
+                // Ranges that the rate limit has allowed are not cut off.
                 return Err(why);
             }
             let allowance = async { Some(self.allowance.as_mut()?.await) };

@@ -1,4 +1,4 @@
-//! Downloads from sources that do as they are told: well, in parts, wrongly, or not at all.
+//! Tests of downloads from scripted sources, which deliver fully, partly, wrongly, or not at all.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,13 +22,13 @@ use storage::meta::memory::MemoryMeta;
 use storage::meta::{Act, StoredProject};
 use storage::uploads::testing::{Yard, content};
 
-/// What a source does once it was asked.
+/// A step in a source's scripted response.
 #[derive(Clone, Debug)]
 enum Step {
     Give(Bytes),
     /// Waits until the test says so.
     Wait(Arc<Notify>),
-    /// Gives this from the byte asked for on.
+    /// Sends this from the requested offset on.
     Rest(Bytes),
     Break,
 }
@@ -93,7 +93,7 @@ impl ContentSource for Scripted {
     }
 }
 
-/// A site of its own that can fetch.
+/// A standalone site with a fetch service.
 pub(crate) struct Place {
     pub(crate) fetch: Fetch,
     pub(crate) store: Arc<Store>,
@@ -151,13 +151,13 @@ fn sources(of: &[&Arc<Scripted>]) -> Vec<Arc<dyn ContentSource>> {
     of.iter().map(|source| Arc::clone(source) as Arc<dyn ContentSource>).collect()
 }
 
-/// All a reader gets, once it is kept too.
+/// Reads a whole blob, and waits until it is stored.
 async fn read(follower: DownloadReader) -> Result<Vec<u8>, FetchError> {
     let all = follow(follower.clone()).await?;
     follower.whole().await.map(|_| all)
 }
 
-/// All a reader gets.
+/// Reads a whole blob.
 async fn follow(mut follower: DownloadReader) -> Result<Vec<u8>, FetchError> {
     let mut all = vec![0; follower.size() as usize];
     let mut at = 0;
@@ -224,7 +224,7 @@ async fn the_last_group_waits_for_the_digest_and_a_wrong_blob_is_never_whole() {
                     Err(why) => break why,
                 }
             },
-            // It was over before anybody looked.
+            // The download failed before the reader checked.
             Err(why) => why,
         };
         assert!(matches!(why, FetchError::Wrong(_)), "{why}");
@@ -235,7 +235,7 @@ async fn the_last_group_waits_for_the_digest_and_a_wrong_blob_is_never_whole() {
             place.store.meta().held(&digest).await.unwrap().is_none() && place.store.open(&digest).unwrap().is_none()
         );
         assert_eq!(place.store.uploads().count(), 0, "nothing is left of it");
-        // Another source brings it all the same.
+        // Another source still delivers it.
         let source = Scripted::new(size, [vec![give(&right)]]);
         let follower = place.fetch.blob(wanted("a/x", &right, 1), sources(&[&source])).await.unwrap();
         assert_eq!(read(follower).await.unwrap(), right);

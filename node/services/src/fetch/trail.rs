@@ -1,4 +1,4 @@
-//! What is remembered of one download: which sources were considered and why, and what each replied. Pure.
+//! The record of one download: the sources that were considered, with the reason and the reply of each. Pure.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const MAX_STEPS: usize = 32;
 /// Most bytes that are remembered of an error.
 const MAX_TEXT: usize = 240;
 
-/// What a download is for.
+/// The subject of a download.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransferSubject {
     /// The project. Its name may pass to another one later.
@@ -47,7 +47,7 @@ impl TransferSubject {
     }
 }
 
-/// Why a source has its place in the order.
+/// The reason for a source's position in the order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SourceGround {
     /// Its hints name the image.
@@ -72,7 +72,7 @@ pub enum SourceGround {
     Between,
     /// A busy source named it.
     Referred,
-    /// It has this place, from 0, among the project's upstreams.
+    /// It has this index, from 0, among the project's upstreams.
     Upstream(usize),
 }
 
@@ -96,12 +96,12 @@ impl SourceGround {
     }
 }
 
-/// What a source replied, or why it was not asked.
+/// A source's reply, or the reason that it was not asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SourceReply {
     /// Its turn has not come.
     NotAsked,
-    /// It is known to be away.
+    /// It is known to be offline.
     Away,
     /// It sent invalid data recently, and its turn has not come.
     Suspected,
@@ -119,7 +119,7 @@ pub enum SourceReply {
     FoundNoSource,
     /// The tag still names the cached manifest.
     Unchanged,
-    /// It can't be asked, or broke off.
+    /// It is unreachable, or the transfer broke off.
     Failed(Box<str>),
 }
 
@@ -158,9 +158,9 @@ pub(super) struct Step {
 /// One download, running or ended.
 #[derive(Clone, Debug)]
 pub struct TransferRecord {
-    /// What it is for.
+    /// Its subject.
     pub subject: TransferSubject,
-    /// When it began.
+    /// Its start time.
     pub at: Timestamp,
     pub(super) took: Duration,
     pub(super) resumed_at: u64,
@@ -218,7 +218,7 @@ impl TransferRecord {
         self.sender.is_some_and(|at| self.steps[at].reply == SourceReply::Unchanged)
     }
 
-    /// How it ended.
+    /// The outcome of the download.
     #[must_use]
     pub const fn outcome(&self) -> TransferOutcome {
         match self.end {
@@ -228,7 +228,7 @@ impl TransferRecord {
         }
     }
 
-    /// The source that delivered. The reason names no site and no host, so anybody who may pull can be told.
+    /// The source that delivered. The reason names no site and no host, so anybody who may pull can see it.
     #[must_use]
     pub fn origin(&self) -> ContentOrigin {
         let (kind, outcome) = (self.subject.from, self.outcome());
@@ -252,7 +252,7 @@ impl TransferRecord {
         ContentOrigin { kind, name: Some(self.steps[at].source.to_string()), reason }
     }
 
-    /// All of it, for administrators: errors name sites and hosts.
+    /// The full record, for administrators: errors name sites and hosts.
     #[must_use]
     pub fn shown(&self, image: Option<String>) -> Transfer {
         let tried = |step: &Step| TriedSource {

@@ -1,7 +1,7 @@
-//! The recent downloads of this node, for people who ask where content came from.
+//! A log of this node's recent downloads, which shows where content came from.
 //!
-//! State: [`TransferLog`], in memory and bounded. Manifests and blobs have a ring each, so that many small downloads
-//! leave the large ones in view.
+//! State: [`TransferLog`], in memory and bounded. Manifests and blobs have a ring each, so that many small downloads do
+//! not evict the large ones.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -116,22 +116,22 @@ impl TransferTrail {
         Self { log: Arc::clone(&self.log), kind: self.kind, number: self.number, is_owner: false }
     }
 
-    /// Notes that a source is asked for a further reason.
+    /// Records a further reason for asking a source.
     pub(super) fn explain(&self, source: &str, ground: SourceGround) {
         self.edit(|record| record.explain(source, ground));
     }
 
-    /// Adds a source behind the others, unless it is there.
+    /// Appends a source, unless it is listed already.
     pub fn consider(&self, source: &str, ground: SourceGround, reply: SourceReply) {
         self.edit(|record| record.consider(source, ground, reply));
     }
 
-    /// Notes the latest reply of a source.
+    /// Records the latest reply of a source.
     pub fn replied(&self, source: &str, reply: SourceReply) {
         self.edit(|record| record.replied(source, reply));
     }
 
-    /// Notes what the content is.
+    /// Records the content's digest and size.
     pub fn identify(&self, digest: Digest, size: u64) {
         self.edit(|record| (record.subject.digest, record.subject.size) = (Some(digest), Some(size)));
     }
@@ -142,7 +142,7 @@ impl TransferTrail {
         self.log.traffic.add(source, (TrafficDirection::Received, link, class), bytes);
     }
 
-    /// Notes the failure of the source that is sending, and returns it.
+    /// Records the failure of the source that is sending, and returns it.
     pub(super) fn broke_off(&self, error: SourceError) -> SourceError {
         self.edit(|record| record.sender().into_iter().for_each(|step| step.reply = SourceReply::failed(&error)));
         error

@@ -1,4 +1,5 @@
-//! Which blobs may be fetched from other sites: those that a stored manifest or the record of a remote one names.
+//! Selection of the blobs that may be fetched from other sites: those that a stored manifest or the record of a remote
+//! one names.
 
 use protocol::identity::NodeKey;
 use protocol::record::value::{BlobClaim, Value};
@@ -13,12 +14,12 @@ use storage::meta::MetaError;
 /// A manifest of this size is not parsed on the threads that serve pulls: any HEAD of a missing layer would stall them.
 const LARGE: usize = 32 << 10;
 
-/// What the records say of a manifest.
+/// The recorded facts about a manifest.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Said {
     /// Whether the repository has a record of it. One that a sparse index merely names has none.
     pub(super) has_record: bool,
-    /// Under which it was pushed.
+    /// The media type under which it was pushed.
     pub(super) media_type: Option<MediaType>,
     /// The sites that pushed it.
     pub(super) authors: Vec<NodeKey>,
@@ -108,8 +109,8 @@ impl Fetch {
         Ok((said.blobs.iter().map(|claim| (claim.digest, claim.size)).collect(), said.children))
     }
 
-    /// A blob that a manifest of the repository needs and that is not here; `None` when none of them needs it, or nothing
-    /// could bring it.
+    /// Describes a missing blob that a manifest of the repository needs; `None` if none needs it, or no source could
+    /// supply it.
     ///
     /// # Errors
     /// [`FetchError::Unkept`] when the store can't be read.

@@ -1,7 +1,7 @@
-//! The certificate of the main listener: what its three sources have in common, and the source [`acme`].
+//! The certificate of the main listener: the interface of its three sources, and the source [`acme`].
 //!
-//! The other sources are files (`http::tls`) and the mesh's own CA (`mesh::certificates`). A source is asked at each handshake,
-//! so a new certificate needs no restart and leaves open connections alone.
+//! The other sources are files (`http::tls`) and the mesh's own CA (`mesh::certificates`). A source is asked at each
+//! handshake, so a new certificate needs no restart and leaves open connections alone.
 
 pub mod acme;
 mod validity;

@@ -1,10 +1,11 @@
-//! Which site runs a job that should happen once in the mesh. No state, and no messages.
+//! Selection of the site that runs a job that should happen once in the mesh. It needs no state and no messages.
 //!
-//! Every site ranks the candidates by a hash of the job's key and the site's key (rendezvous hashing), and takes the first one
-//! that is present. Sites that agree on who is present agree on the executor.
+//! Every site ranks the candidates by a hash of the job's key and the site's key (rendezvous hashing), and takes the
+//! first one that is present. Sites that agree on who is present agree on the executor.
 //!
-//! This is not a lock. During a partition each side that has a candidate runs the job. A run that falls due after the executor
-//! went down, and before the others notice, is skipped. Such a job must be safe to run twice and must catch up at its next run.
+//! This is not a lock. During a partition each side that has a candidate runs the job. A run that falls due after the
+//! executor went down, and before the others notice, is skipped. Such a job must be safe to run twice and must catch up
+//! at its next run.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! One job in memory, and what its work may do with it: report progress, write the log, notice a stop.
+//! The handle through which a job's work reports progress, writes the log and notices a stop.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -95,13 +95,14 @@ impl JobHandle {
         self.read(|job| job.info.clone())
     }
 
-    /// When the job was created. Work that deletes by age counts from here, so that a later attempt does not delete more.
+    /// The job's creation time. Work that deletes by age counts from here, so that a later attempt does not delete
+    /// more.
     #[must_use]
     pub fn created(&self) -> Timestamp {
         Timestamp(self.read(|job| job.info.created))
     }
 
-    /// Who started the job, with the current time: for the audit log.
+    /// The audit context of the job's starter, with the current time.
     #[must_use]
     pub fn act(&self) -> Act {
         Act { at: self.0.clock.now(), ..self.read(|job| job.act.clone()) }

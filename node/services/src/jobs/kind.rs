@@ -1,4 +1,4 @@
-//! What a kind of job has to say about itself.
+//! The trait and rules that define a kind of job.
 
 use std::fmt::Display;
 use std::future::ready;
@@ -25,7 +25,7 @@ pub trait JobKind: Serialize + DeserializeOwned + Send + Sync + 'static {
     type Host: Clone + Send + Sync + 'static;
     /// The result.
     type Output: Serialize + Send + 'static;
-    /// Why an attempt fails.
+    /// The error of a failed attempt.
     type Error: Display + Send + 'static;
 
     /// Name and limits.
@@ -38,7 +38,7 @@ pub trait JobKind: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Checks parameters that a client sent.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// A description of the problem.
     fn check(&self) -> Result<(), String> {
         Ok(())
     }
@@ -78,14 +78,14 @@ pub trait JobKind: Serialize + DeserializeOwned + Send + Sync + 'static {
     }
 }
 
-/// From when on a job is stored. Only a stored job starts again after a crash.
+/// The point from which a job is stored. Only a stored job starts again after a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobStorage {
     /// Before it starts.
     AtStart,
     /// A requested job before it starts, any other when it ends. For kinds that often find nothing to do.
     AtStartIfRequested,
-    /// When it ends.
+    /// At its end.
     AtEnd,
 }
 
@@ -96,15 +96,15 @@ pub struct JobRules {
     pub name: &'static str,
     /// One line for users.
     pub summary: &'static str,
-    /// How many jobs run at the same time.
+    /// The most jobs that run at the same time.
     pub at_once: usize,
-    /// How many jobs may be running or waiting.
+    /// The most jobs that may be running or waiting.
     pub queue: usize,
-    /// How many ended jobs are kept.
+    /// The number of ended jobs that are kept.
     pub keep: usize,
-    /// After how many failed attempts a job has failed.
+    /// The number of failed attempts after which a job has failed.
     pub attempts: u32,
-    /// From when on a job is stored.
+    /// The point from which a job is stored.
     pub storage: JobStorage,
     /// Whether a requested job also starts when it can't be stored, as on a full disk.
     pub runs_unstored: bool,
@@ -147,7 +147,7 @@ pub struct DefaultSchedule {
     pub every: Duration,
     /// The parameters of its jobs.
     pub parameters: JobParameters,
-    /// When the work was last done; `None` makes it due.
+    /// The time at which the work was last done; `None` makes it due.
     pub last_done: Option<Timestamp>,
 }
 

@@ -40,7 +40,7 @@ pub use pause::SCHEDULER;
 pub use stored::{JobRows, StoredJob, StoredSchedule, stored_rows};
 pub use timing::{JobTiming, with_seconds};
 
-/// Why a request about jobs was refused.
+/// The reason that a request about jobs was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum JobError {
     /// No such job or kind.
@@ -49,7 +49,7 @@ pub enum JobError {
     /// Wrong parameters, or a wrong schedule.
     #[error("{0}")]
     Invalid(String),
-    /// It may not be ordered in this way.
+    /// The job may not be requested in this way.
     #[error("{0}")]
     Denied(String),
     /// The job's state does not allow it.
@@ -69,7 +69,7 @@ pub enum JobError {
     Lost(#[from] LostTask),
 }
 
-/// Why a caller who waited for a job got no result.
+/// The reason that a caller who waited for a job got no result.
 #[derive(Debug, thiserror::Error)]
 pub enum JobWaitError<E> {
     /// The work failed.
@@ -103,7 +103,7 @@ struct State {
     kinds: BTreeMap<&'static str, KindState>,
     /// Rows that the store does not have yet; `None` removes a row.
     unsaved: BTreeMap<String, Option<Vec<u8>>>,
-    /// When conditions were last checked, by the monotonic clock.
+    /// The monotonic time of the last check of conditions.
     checked: Duration,
     /// The only kinds that the node starts by itself at the moment; `None`: all.
     only: Option<&'static [&'static str]>,
@@ -124,7 +124,7 @@ impl State {
 }
 
 impl<H: Clone + Send + Sync + 'static> Jobs<H> {
-    /// No jobs and no schedules yet: [`Jobs::open`] brings the stored ones. Jobs run in `scope`.
+    /// Creates an empty instance; [`Jobs::open`] loads the stored jobs and schedules. Jobs run in `scope`.
     #[must_use]
     pub fn new(kinds: Vec<JobKindEntry<H>>, store: Arc<Store>, clock: Arc<dyn Clock>, scope: TaskScope) -> Arc<Self> {
         let state = Mutex::new(State { checked: clock.monotonic(), ..State::default() });
@@ -205,7 +205,8 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         Ok(self.job(id)?.read(|job| job.log.clone()))
     }
 
-    /// When the last attempt of a kind ended in this process, and how. Runs that had nothing to do count too.
+    /// Returns the end time and outcome of a kind's last attempt in this process. Runs that had nothing to do count
+    /// too.
     #[must_use]
     pub fn latest<K: JobKind<Output: DeserializeOwned>>(&self) -> Option<(Timestamp, Result<K::Output, String>)> {
         let (ended, outcome) = self.state().of(K::RULES.name).latest.clone()?;

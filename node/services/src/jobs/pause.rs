@@ -1,4 +1,4 @@
-//! Pauses: of the queue of one kind, whose jobs then wait, and of all schedules. They last over a restart.
+//! Pausing of one kind's queue, whose jobs then wait, or of all schedules. Pauses survive a restart.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         self.kinds.iter().map(|kind| kind.rules)
     }
 
-    /// When this process began to run jobs.
+    /// The time at which this process began to run jobs.
     #[must_use]
     pub const fn started(&self) -> Timestamp {
         self.started

@@ -27,7 +27,7 @@ pub(super) const MAX_CRASHES: u32 = 5;
 
 type Waited<K> = Result<<K as JobKind>::Output, JobWaitError<<K as JobKind>::Error>>;
 
-/// How an attempt ended, without the types of its kind.
+/// The outcome of an attempt, without the types of its kind.
 enum Attempt {
     Done { result: Value, was_idle: bool },
     Failed { error: String, is_temporary: bool },
@@ -137,7 +137,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         JobHandle::new(job, rules, is_durable, Arc::clone(&self.clock), Arc::clone(&self.version), self.scope.clone())
     }
 
-    /// Gives a new job its number and its place in the list.
+    /// Numbers a new job and adds it to the list.
     pub(super) fn admit(
         &self,
         rules: JobRules,
@@ -171,7 +171,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         self.scope.spawn(kind.rules.name, (kind.drive)(Arc::clone(self), host.clone(), job));
     }
 
-    /// Takes up a job that an earlier process left unfinished.
+    /// Resumes a job that an earlier process left unfinished.
     pub(super) fn resume(self: &Arc<Self>, kind: &JobKindEntry<H>, host: &H, job: JobHandle) {
         if job.info().state == JobState::Running {
             job.log("interrupted: the node went down");
@@ -239,7 +239,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         Ok(turn)
     }
 
-    /// Notes how an attempt ended. Returns whether another one follows.
+    /// Records the outcome of an attempt. Returns whether another one follows.
     fn end_attempt(&self, job: &JobHandle, attempt: Attempt, attempts: u32) -> bool {
         let (info, now, kind) = (job.info(), self.clock.now(), job.0.rules.name);
         let was_cut_short = job.0.was_cut_short.load(Ordering::Relaxed);
@@ -297,7 +297,7 @@ async fn attempt<K: JobKind>(host: K::Host, job: JobHandle) -> Waited<K> {
     }
 }
 
-/// What a waiting caller is told when its job has no result.
+/// The error for a waiting caller whose job has no result.
 fn cut_short(job: &JobHandle) -> JobError {
     if job.info().stop_requested {
         JobError::Conflict("an administrator stopped the job".into())

@@ -16,7 +16,7 @@ use super::{
     parameters_of,
 };
 
-/// How often conditions are checked and the logs of running jobs are stored.
+/// The interval at which conditions are checked and the logs of running jobs are stored.
 const CHECK_PERIOD: Duration = Duration::from_secs(15);
 
 /// The schedule of one kind.

@@ -21,21 +21,21 @@ pub(super) const PREFIX: &str = "jobs.";
 /// With this many unsaved rows, removals are left to the next start of the node.
 const MAX_UNSAVED: usize = 4096;
 
-/// Rows of this room, by their names after `jobs.`.
+/// The rows of this module, by their names after `jobs.`.
 pub type JobRows = BTreeMap<String, Vec<u8>>;
 
 /// A job as it is stored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StoredJob {
-    /// What clients see.
+    /// The state that clients see.
     pub info: JobInfo,
-    /// Who started it.
+    /// The audit context of its starter.
     pub act: Act,
     /// Its log.
     pub log: JobLog,
-    /// How many attempts failed.
+    /// The number of failed attempts.
     pub failures: u32,
-    /// How many attempts a crash of the node interrupted.
+    /// The number of attempts that a crash of the node interrupted.
     pub crashes: u32,
 }
 
@@ -50,15 +50,15 @@ impl StoredJob {
 /// A schedule that an administrator set.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StoredSchedule {
-    /// When jobs start.
+    /// The timing of its jobs.
     pub when: JobTiming,
     /// Their parameters; `None`: those of the default schedule.
     pub parameters: Option<JobParameters>,
     /// The type that a Harbor client chose, such as `Daily`.
     pub label: Option<String>,
-    /// When it was switched on.
+    /// The time at which it was switched on.
     pub created: Timestamp,
-    /// When it was last set.
+    /// The time at which it was last set.
     pub updated: Timestamp,
 }
 
@@ -89,7 +89,7 @@ pub(super) fn schedule_key(kind: &str) -> String {
     format!("{kind}.schedule")
 }
 
-/// All rows of this room in a store.
+/// All rows of this module in a store.
 pub async fn stored_rows(meta: &dyn MetaStore) -> Result<JobRows, MetaError> {
     Ok(meta.locals(PREFIX.into()).await?.into_iter().collect())
 }

@@ -1,4 +1,4 @@
-//! When scheduled jobs start: never, at an interval, or by cron fields in UTC.
+//! The timing of scheduled jobs: never, at an interval, or by cron fields in UTC.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const CRON_FORM: &str = "five fields of cron (minute hour day month weekday), su
 const MONTHS: [&str; 12] = ["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"];
 const WEEKDAYS: [&str; 7] = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
 
-/// When the jobs of a schedule start.
+/// The timing of a schedule's jobs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum JobTiming {
@@ -37,7 +37,7 @@ pub enum JobTiming {
     Cron(String),
 }
 
-/// When the next job starts. Intervals use the monotonic clock, so setting the time does not affect them.
+/// The start time of the next job. Intervals use the monotonic clock, so setting the time does not affect them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Due {
     #[default]

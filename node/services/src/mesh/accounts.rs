@@ -1,8 +1,9 @@
-//! Log-in at every site where a person belongs, offline too: how passwords are checked goes to the sites that need to know,
-//! and to no other. Owns nothing: rows are the directory's.
+//! Replication of password verifiers, so that users can log in at each of their sites, even offline. A verifier goes
+//! only to the sites that need it. The directory owns the rows.
 //!
-//! A site finds out what it lacks whenever accounts, memberships or rights changed, and asks others for just that until it
-//! has it: one that was away catches up the same way, and a mesh in which nothing is lacking says nothing.
+//! Whenever accounts, memberships or rights change, a site determines which verifiers it lacks, and requests just those
+//! until it has them. A site that was offline catches up the same way, and a mesh in which nothing is missing sends
+//! nothing.
 
 use std::io;
 use std::sync::Arc;
@@ -21,34 +22,34 @@ use super::roster::SiteRoster;
 use super::site::Site;
 use crate::directory::{Account, Directory, DirectoryError, DirectorySnapshot, SiteSelector, VerifierHolder};
 
-/// What an exchange about passwords begins with.
+/// The head of the verifier exchange.
 pub const HEAD: &[u8] = b"verifiers/1";
 
-/// Accounts asked for at once.
+/// The most accounts in one request.
 const ASKED: usize = 256;
 
-/// Longest question: names of 255 bytes, times and hashes.
+/// The maximum size of a request: names of 255 bytes, times and hashes.
 const MAX_QUESTION: usize = ASKED * 320;
 
-/// Longest answer.
+/// The maximum size of a response.
 const MAX_ANSWER: usize = ASKED * 128;
 
-/// Sites asked in one go.
+/// The most sites asked in one round.
 const SITES: usize = 8;
 
-/// How long one may take.
+/// The timeout for one site.
 const ANSWER: Duration = Duration::from_secs(10);
 
-/// Changes come in crowds, and the directory hears of them a moment after the store: so long they are left to settle.
+/// The debounce delay: changes come in bursts, and reach the directory a moment after the store.
 const SETTLE: Duration = Duration::from_millis(100);
 
-/// First and longest wait before others are asked again for what nobody had.
+/// The first and the longest backoff before requesting verifiers that no site had.
 const AGAIN: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
 
-/// How often it is looked without word of a change.
+/// The interval between checks without a change notification.
 const LOOK: Duration = Duration::from_secs(30);
 
-/// A site as the roster has it.
+/// A site's entry in the roster.
 #[derive(Debug)]
 pub struct At<'r>(pub &'r SiteRoster, pub NodeKey);
 
@@ -71,7 +72,7 @@ impl VerifierHolder for At<'_> {
 }
 
 impl Site {
-    /// Whether everybody logs in here: at a site that administers the mesh, and at one that is in none.
+    /// Whether all users may log in here: at a site that administers the mesh, and at one outside any mesh.
     #[must_use]
     pub fn takes_all_log_ins(&self) -> bool {
         let roster = self.records().present();
@@ -79,7 +80,7 @@ impl Site {
         !here.is_in() || here.administers()
     }
 
-    /// Whether a person's access keys work here. As for passwords, but without the search for a role, which each request
+    /// Whether a user's access keys work here. As for passwords, but without the search for a role, which each request
     /// would pay for: without one, a key reaches no private project here.
     #[must_use]
     pub fn takes_keys_of(&self, book: &DirectorySnapshot, user: &crate::directory::UserEntry) -> bool {
@@ -90,7 +91,7 @@ impl Site {
         book.login_at(user).map_or(!user.is.administrator, is_named) || self.takes_all_log_ins()
     }
 
-    /// Whether a person logs in here.
+    /// Whether a user may log in here.
     #[must_use]
     pub fn takes_log_in(&self, book: &DirectorySnapshot, user: u32) -> bool {
         let roster = self.records().present();
@@ -98,7 +99,7 @@ impl Site {
     }
 }
 
-/// See the module.
+/// The service that fetches and serves password verifiers.
 #[derive(Debug)]
 pub struct Accounts {
     site: Arc<Site>,
@@ -107,13 +108,13 @@ pub struct Accounts {
 }
 
 impl Accounts {
-    /// The accounts of a site.
+    /// Creates the service for a site.
     #[must_use]
     pub const fn new(site: Arc<Site>, directory: Arc<Directory>, clock: Arc<dyn Clock>) -> Self {
         Self { site, directory, clock }
     }
 
-    /// Asks for what this site lacks, for as long as it is polled.
+    /// Fetches missing verifiers, for as long as it is polled.
     pub async fn follow(&self) {
         let mut changes = self.site.records().changes();
         let (mut looked, mut lacking, mut again, mut round) = (None, 0, AGAIN.0, 0);
@@ -140,7 +141,7 @@ impl Accounts {
         }
     }
 
-    /// Asks others for what is lacking; how much still is.
+    /// Requests missing verifiers from other sites, and returns how many are still missing.
     async fn catch_up(&self, roster: &SiteRoster, round: usize) -> Result<usize, DirectoryError> {
         let mut lacking = self.directory.lacking(&At(roster, roster.me())).await?;
         let Some(member) = self.site.member().filter(|_| !lacking.is_empty()) else { return Ok(0) };
@@ -148,7 +149,7 @@ impl Accounts {
         let first = (round * SITES) % peers.len().max(1);
         peers.rotate_left(first);
         for peer in peers.into_iter().take(SITES) {
-            // Who lacks what tells who has a role in which project: only those who know that are asked.
+            // A request reveals who has a role in which project, so it goes only to sites that know that already.
             let known = self.directory.known_at(&At(roster, peer), &lacking);
             let known: Vec<Account> = known.into_iter().collect();
             for asked in known.chunks(ASKED) {
@@ -180,10 +181,10 @@ impl Accounts {
         Ok(lacking.len())
     }
 
-    /// Tells a peer how the passwords of those are checked who may log in there.
+    /// Sends a peer the verifiers of users who may log in there.
     ///
     /// # Errors
-    /// What went wrong with the link or the store.
+    /// A failure of the link or the store.
     pub async fn serve(&self, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
         let Exchange { mut send, mut recv, .. } = exchange;
         recv.allow(2 * MAX_QUESTION as u64);

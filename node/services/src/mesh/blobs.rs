@@ -1,4 +1,4 @@
-//! The blobs of this node as the mesh asks for them: a port over the store. Owns no state.
+//! The mesh's port to this node's blobs, implemented over the store.
 
 use std::io;
 use std::sync::Arc;
@@ -25,22 +25,22 @@ use storage::blobs::OpenBlob;
 /// Most repositories of one blob that are read on the threads that serve pulls.
 const MOST_REPOSITORIES: usize = 1024;
 
-/// What a request for a blob names in place of a project's scope, to get the blob only from this repository.
+/// Returns the scope that a blob request names instead of a project's, to get the blob only from this repository.
 #[must_use]
 pub fn repository_scope(project: &ScopeId, repository: &RepositoryName) -> ScopeId {
     ScopeId(blake3::derive_key("portolan repository scope 1", &[&project.0, repository.as_str().as_bytes()].concat()))
 }
 
-/// See the module.
+/// The source of this node's blobs for peers.
 #[derive(Debug)]
 pub struct SiteBlobs {
-    /// What is here.
+    /// The store.
     pub store: Arc<Store>,
-    /// Who may have what.
+    /// The site, for access checks.
     pub site: Arc<Site>,
     /// The policies that keep bytes in their regions.
     pub directory: Arc<Directory>,
-    /// Where reads run that wait for the disk.
+    /// The task scope for reads that block on the disk.
     pub scope: TaskScope,
 }
 

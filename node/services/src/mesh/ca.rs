@@ -1,8 +1,10 @@
-//! The mesh's own CA for HTTPS: certificates by which a site vouches for its names, and the one it shows. Holds no state.
+//! The mesh's own CA for HTTPS: each site's intermediate CA certificate, and the server certificate that it issues with
+//! it.
 //!
-//! The CA of the whole mesh is made by its first site. Authorities have certificates of it that may vouch for any name and let
-//! others in, sites such that are bound to the names their grant says. Each makes what it shows by itself, so that is renewed
-//! without anybody else. The keys are ECDSA ones on P-256, which browsers take, too; *ring* draws them itself.
+//! The first site creates the mesh's root CA. Authorities get intermediates that may certify any name and other sites.
+//! Other sites get intermediates constrained to the names in their grant. Each site issues its own server certificate,
+//! so it renews that on its own. Keys are ECDSA on P-256, which browsers also accept; *ring* generates them with its
+//! own randomness.
 
 use std::io;
 use std::sync::Arc;
@@ -25,87 +27,87 @@ use time::OffsetDateTime;
 
 use ground::config::HostPattern;
 
-/// Days the CA of a mesh lasts: nothing follows it, so it outlives the machines.
+/// The lifetime of a mesh's CA in days. It has no successor, so it outlives the machines.
 const CA_DAYS: u64 = 25 * 365;
 
-/// Days a site may vouch for its names without hearing of an authority.
+/// The days for which a site may certify its names without contacting an authority.
 pub const SITE_DAYS: u64 = 400;
 
-/// Days the certificate lasts that clients see; it is made anew when a third is left.
+/// The lifetime of a server certificate in days. It is renewed when a third is left.
 const SHOWN_DAYS: u64 = 90;
 
-/// Clients whose clocks are behind take new certificates all the same.
+/// The days by which certificates are backdated, for clients whose clocks are behind.
 const EARLY_DAYS: u64 = 2;
 
 const DAY: u64 = 24 * 60 * 60 * 1000;
 
-/// Bytes of a public key: a point that is not compressed.
+/// The length of a public key: an uncompressed point.
 const POINT: usize = 65;
 
 /// Most certificates between a site and its CA, both counted.
 const MAX_CHAIN: usize = 5;
 
-/// Most bytes of one.
+/// The maximum size of one certificate in bytes.
 const MAX_CERTIFICATE: usize = 4096;
 
-/// Names that mean the machine itself wherever they are said.
+/// The loopback names.
 const OWN: [&str; 3] = ["localhost", "127.0.0.0/8", "::1"];
 
-/// Why there is no certificate.
+/// The reason that a certificate is not available.
 #[derive(Debug, thiserror::Error)]
 pub enum NotCertified {
-    /// It can't be made.
+    /// It can't be generated.
     #[error("the certificate can't be made: {0}")]
     Made(#[from] rcgen::Error),
-    /// The time is beyond any calendar.
+    /// The time is out of range.
     #[error("the clock is outside the range of dates that a certificate allows")]
     Time,
-    /// It can't be shown.
+    /// It can't be used for TLS.
     #[error("the certificate can't be used: {0}")]
     Shown(#[from] rustls::Error),
-    /// What another site answered, or what is kept, is none.
+    /// Another site's response or the stored data is malformed.
     #[error("the certificates are malformed")]
     Malformed,
-    /// The disk.
+    /// The disk failed.
     #[error(transparent)]
     Kept(#[from] io::Error),
 }
 
-/// What a site is given to vouch for its names by.
+/// The CA certificate issued to a site for its names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certified {
-    /// What its certificate calls it.
+    /// The subject of its certificate.
     pub subject: String,
-    /// The names it may vouch for, with all below them; none: any.
+    /// The names it may certify, including all below them; any if empty.
     pub names: Vec<String>,
-    /// Until when.
+    /// The expiry time.
     pub until: Timestamp,
     /// Its certificate, those above it, that of the mesh's CA last.
     pub chain: Vec<Vec<u8>>,
 }
 
-/// The same with its key, as it is kept.
+/// The stored form of a site's CA certificate and key.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Kept {
     certified: Certified,
     key: Vec<u8>,
 }
 
-/// A site's right to vouch for names, in use.
+/// A site's loaded CA certificate and key.
 pub struct Authority {
     key: KeyPair,
     certified: Certified,
     names: Vec<HostPattern>,
 }
 
-/// What clients are shown.
+/// The server certificate presented to clients.
 #[derive(Debug)]
 pub struct Shown {
-    /// The certificate with those they need, and its key.
+    /// The certificate with its chain and its key.
     pub key: Arc<CertifiedKey>,
-    /// When the next is due.
+    /// The time of its renewal.
     pub due: Timestamp,
-    /// Names that were wanted and are not in it: others may vouch for these.
+    /// The requested names that it omits, because only other sites may certify them.
     pub left_out: Vec<HostPattern>,
 }
 
@@ -142,8 +144,9 @@ pub fn new_key() -> Result<KeyPair, NotCertified> {
     Ok(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?)
 }
 
-/// The names a site may vouch for: what its labels that begin with `https` say, its own name, and the machine itself. With a
-/// name goes all below it, and `shop` or `app` are domains of the whole world: a name without a dot has to be given by a label.
+/// Returns the names that a site may certify: the values of its labels that begin with `https`, its own name, and
+/// loopback. A name includes all below it, and `shop` or `app` are top-level domains, so a name without a dot has to be
+/// given by a label.
 #[must_use]
 pub fn names_of<'a>(site: &str, labels: impl IntoIterator<Item = (&'a String, &'a String)>) -> Vec<String> {
     let labelled = labels
@@ -171,7 +174,7 @@ impl Authority {
         Self::take_up(key, Certified { subject, names: Vec::new(), until, chain })
     }
 
-    /// By what an authority gave, for this key.
+    /// Combines a key with the certificate that an authority issued for it.
     ///
     /// # Errors
     /// [`NotCertified::Malformed`].
@@ -184,7 +187,7 @@ impl Authority {
         Ok(Self { key, names: names.map_err(|_| NotCertified::Malformed)?, certified })
     }
 
-    /// As it was kept.
+    /// Loads the stored form.
     ///
     /// # Errors
     /// [`NotCertified::Malformed`].
@@ -193,13 +196,13 @@ impl Authority {
         Self::take_up(key.map_err(|_| NotCertified::Malformed)?, kept.certified)
     }
 
-    /// To be kept.
+    /// Returns the stored form.
     #[must_use]
     pub fn keep(&self) -> Kept {
         Kept { certified: self.certified.clone(), key: self.key.serialized_der().to_vec() }
     }
 
-    /// What was given to this site.
+    /// The CA certificate issued to this site.
     #[must_use]
     pub const fn certified(&self) -> &Certified {
         &self.certified
@@ -211,7 +214,7 @@ impl Authority {
         pem(self.certified.chain.last().map(Vec::as_slice).unwrap_or_default())
     }
 
-    /// Lets the holder of a key vouch for these names; none: any, and let others in as well.
+    /// Issues a CA certificate to a key for these names. With no names, it may certify any name and other sites too.
     pub fn certify(
         &self,
         key: &[u8],
@@ -243,7 +246,7 @@ impl Authority {
         Ok(Certified { subject: subject.to_owned(), names, until, chain })
     }
 
-    /// Makes what clients are shown, for those names among `wanted` that this site may vouch for, and for the machine itself.
+    /// Issues a server certificate for loopback and for the names in `wanted` that this site may certify.
     pub fn show(
         &self,
         wanted: &[HostPattern],
@@ -269,7 +272,7 @@ impl Authority {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         let key = new_key()?;
         let own = params.signed_by(&key, &self.issuer())?.der().clone();
-        // Clients have the last one, or they do not believe it anyway.
+        // The root is omitted: clients either have it or would not trust it anyway.
         let above = self.certified.chain.iter().rev().skip(1).rev().cloned().map(CertificateDer::from);
         let chain = std::iter::once(own).chain(above).collect();
         let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialized_der().to_vec()));
@@ -295,7 +298,8 @@ fn named(subject: &str) -> DistinguishedName {
     name
 }
 
-/// What all certificates have. Each has a number of its own: two of one issuer with the same would be taken for one.
+/// Returns the parameters common to all certificates. Each has its own serial number: two of one issuer with the same
+/// would be taken for one.
 fn dated(
     subject: &str,
     now: Timestamp,
@@ -308,7 +312,7 @@ fn dated(
     };
     let mut number = [0; 16];
     entropy.fill(&mut number);
-    // Positive, and not one byte shorter now and then.
+    // Keep the number positive and of constant length.
     number[0] = number[0] & 0x3f | 0x40;
     let mut params = CertificateParams::default();
     params.distinguished_name = named(subject);
@@ -319,7 +323,7 @@ fn dated(
     Ok(params)
 }
 
-/// What those have that vouch for others.
+/// Returns the parameters of a CA certificate.
 fn issuing(
     subject: &str,
     now: Timestamp,
@@ -331,7 +335,7 @@ fn issuing(
     Ok(params)
 }
 
-/// A certificate as text.
+/// Encodes a certificate as PEM.
 fn pem(der: &[u8]) -> String {
     let text = STANDARD.encode(der);
     let mut out = String::from("-----BEGIN CERTIFICATE-----\n");
@@ -362,7 +366,7 @@ mod tests {
         Authority::of_mesh(&MeshId([7; 32]), NOW, &RealEntropy).unwrap()
     }
 
-    /// Somebody who was let vouch for these names, and says of itself what it likes.
+    /// A site certified for these names, which may falsify its own copy of the details.
     fn certified(by: &Authority, subject: &str, names: &[&str], own: impl FnOnce(&mut Certified)) -> Authority {
         let (key, names) = (new_key().unwrap(), names.iter().map(ToString::to_string).collect());
         let mut certified = by.certify(key.der_bytes(), subject, names, NOW, &RealEntropy).unwrap();
@@ -374,7 +378,7 @@ mod tests {
         by.show(&HostPattern::list(wanted).unwrap(), at, &RealEntropy, &default_provider()).unwrap()
     }
 
-    /// Whether a client that trusts the mesh and nothing else believes this is the host.
+    /// Whether a client that trusts only the mesh accepts this certificate for the host.
     fn believed(mesh: &Authority, shown: &Shown, host: &str, at: Timestamp) -> Result<(), rustls::Error> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from(mesh.certified.chain[0].clone())).unwrap();
@@ -396,7 +400,7 @@ mod tests {
             believed(&mesh, &first, host, NOW).unwrap();
         }
         believed(&mesh, &first, "bank.example", NOW).unwrap_err();
-        // A year later, and nobody was asked.
+        // A year later, without contacting another site.
         let later = later(NOW, 365);
         believed(&mesh, &first, "10.0.2.5", later).unwrap_err();
         assert!(first.due < Timestamp(NOW.0 + 61 * DAY));
@@ -407,14 +411,14 @@ mod tests {
     fn a_name_that_is_not_the_sites_is_believed_by_nobody() {
         let mesh = mesh();
         let bound = ["localhost", "127.0.0.0/8", "::1", "shop.example.org"];
-        // It leaves out that it is bound: the certificate above its own says so all the same.
+        // It omits its name constraints, but the certificate above its own still has them.
         let captured = certified(&mesh, "shop", &bound, |certified| certified.names.clear());
         for host in ["bank.example", "10.0.2.5"] {
             let forged = shown(&captured, host, NOW);
             assert_eq!(forged.left_out, []);
             believed(&mesh, &forged, host, NOW).unwrap_err();
         }
-        // Nor does it let others vouch for anything.
+        // Nor can it certify other sites.
         let accomplice = certified(&captured, "accomplice", &bound, |_| {});
         believed(&mesh, &shown(&accomplice, "shop.example.org", NOW), "shop.example.org", NOW).unwrap_err();
         // An authority may do both.

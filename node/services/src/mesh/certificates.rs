@@ -1,7 +1,7 @@
-//! The certificate this node shows clients, when it is the mesh's own CA that vouches for it.
+//! This node's server certificate, when the mesh's own CA issues it.
 //!
-//! Owns the right to vouch for this site's names, which is kept in `identity/ca`, and the certificate in use, which is made anew
-//! by whoever is served next once two thirds of its time are over: neither the uplink nor a restart is needed.
+//! State: the site's CA certificate and key, stored in `identity/ca`, and the server certificate in use. The first
+//! handshake after two thirds of its lifetime renews it, without the uplink or a restart.
 
 use std::sync::{Arc, MutexGuard, PoisonError};
 
@@ -18,7 +18,7 @@ use crate::https::{CertificateSource, Status, validity_of};
 use ground::config::HostPattern;
 use storage::identity::{IdentityError, IdentityFiles};
 
-/// See the module.
+/// The site's CA and its current server certificate.
 #[derive(Debug)]
 pub struct Certificates {
     wanted: Vec<HostPattern>,
@@ -36,7 +36,7 @@ struct State {
 }
 
 impl Certificates {
-    /// Reads what is kept. `begins`: the mesh that this node began, whose CA it makes when there is none.
+    /// Loads the stored CA. `begins` is the mesh that this node founded, whose CA it creates if there is none.
     pub fn open(
         papers: IdentityFiles,
         wanted: Vec<HostPattern>,
@@ -66,13 +66,13 @@ impl Certificates {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// By what this site vouches for names, once it may.
+    /// This site's CA, once it has one.
     #[must_use]
     pub fn authority(&self) -> Option<Arc<Authority>> {
         self.state().authority.clone()
     }
 
-    /// Vouches by this from now on; it is kept first.
+    /// Stores a new CA for this site, and then uses it.
     ///
     /// # Errors
     /// [`NotCertified::Kept`].
@@ -82,7 +82,7 @@ impl Certificates {
         Ok(())
     }
 
-    /// Lets another site vouch for these names; `None`: this one may not yet, or can't.
+    /// Issues a CA certificate for these names to another site; `None` if this site has no CA yet, or issuing fails.
     #[must_use]
     pub fn certify(&self, key: &[u8], subject: &str, names: Vec<String>) -> Option<Certified> {
         let certified = self.authority()?.certify(key, subject, names, self.clock.now(), &*self.entropy);
@@ -93,7 +93,7 @@ impl Certificates {
             .ok()
     }
 
-    /// What to show now: the certificate in use, or a new one when it is time.
+    /// Returns the server certificate, renewing it if it is due.
     fn shown(&self) -> Option<Arc<CertifiedKey>> {
         let (mut state, now) = (self.state(), self.clock.now());
         let is_due = state.shown.as_ref().is_none_or(|shown| shown.due <= now);

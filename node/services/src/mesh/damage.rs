@@ -31,7 +31,7 @@ const AGAIN: Duration = Duration::from_secs(600);
 /// Most reports that wait.
 const MAX_WAITING: usize = 256;
 
-/// Tells the peer of a link that its copy of a blob may be damaged.
+/// Reports to the peer of a link that its copy of a blob may be damaged.
 pub(crate) async fn report(link: Link, scope: ScopeId, digest: Digest) {
     let sent = async {
         let (mut send, _recv) = link.open(HEAD).await?;
@@ -60,7 +60,7 @@ impl DamageChecks {
         Arc::new(Self { blobs, clock, waiting: Semaphore::new(MAX_WAITING), checks })
     }
 
-    /// Takes a report. The stream ends at once, so the peer learns nothing from it.
+    /// Receives a report. The stream ends at once, so the peer learns nothing from it.
     pub(super) async fn serve(self: &Arc<Self>, peer: NodeKey, Exchange { mut recv, .. }: Exchange) -> io::Result<()> {
         recv.allow(2 * MAX_REPORT as u64);
         let frame = tokio::select! {

@@ -1,4 +1,4 @@
-//! Who may come in: what the grants that are shown, and all that is known of trust here, say of a peer. Owns no state.
+//! Admission of peers, based on the grants that they present and the local trust state.
 
 use std::sync::Arc;
 
@@ -13,14 +13,14 @@ use protocol::trust::Handshake;
 use super::records::SiteRecords;
 use storage::Store;
 
-/// See the module.
+/// The admission check for connecting peers.
 #[derive(Debug)]
 pub struct SiteDoor {
-    /// What is known.
+    /// The store.
     pub store: Arc<Store>,
-    /// The same, and the roster made of it.
+    /// The records, and the roster built from them.
     pub records: Arc<SiteRecords>,
-    /// Time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
 }
 
@@ -36,7 +36,7 @@ impl Door for SiteDoor {
     fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HelloVerdict> {
         Box::pin(async move {
             let meta = self.store.meta();
-            // A chain that holds in itself may be news here: a site taken in by another authority a moment ago.
+            // A self-consistent chain may be new here: another authority may have admitted the site a moment ago.
             for held in chain {
                 let (trust, id, author) = (meta.trust(), held.record.id(), held.record.author());
                 if trust.grant(&id).is_some() {
@@ -48,7 +48,7 @@ impl Door for SiteDoor {
                 {
                     break;
                 }
-                // On a full disk it is judged by what is known: its earlier grant may be good still.
+                // On a full disk the stored state decides: the peer's earlier grant may still be valid.
                 if let Err(error) = self.records.take_in(vec![held]).await {
                     tracing::warn!(?peer, %error, "a peer's new grants can't be stored");
                     break;

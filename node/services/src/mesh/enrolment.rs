@@ -1,8 +1,8 @@
-//! Keys by which any number of machines may ask to be let in, and the machines that did. Pure; the site keeps it.
+//! Enrolment keys, with which any number of machines may ask to join, and the machines that have asked. Pure; the site
+//! stores the state.
 //!
-//! Such a key lets nobody in: each machine waits until a person approves it by its fingerprint, which the machine shows.
-//! What is kept of a key is a hash. Everything is bounded, and what nobody asks for any more is forgotten, so a key in wrong
-//! hands costs a full list and no more.
+//! A key admits nobody by itself: each machine waits until a user approves it by the fingerprint that it displays. Only
+//! a key's hash is stored. All lists are bounded and idle entries expire, so a leaked key can at most fill the list.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -24,83 +24,83 @@ const MAX_ASKED: usize = 256;
 /// Most of them from one address.
 const MAX_FROM_ONE: usize = 32;
 
-/// A machine that did not ask for so long is forgotten; so is one that was let in.
+/// The time without a request after which a machine is forgotten, admitted or not.
 const FORGET: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// How exactly it is known when a machine asked last: it asks every few seconds, and each note is written to the disk.
+/// The resolution of a machine's last request time. It polls every few seconds, and each update is written to disk.
 const NOTED: Duration = Duration::from_secs(60 * 60);
 
-/// Digits of a fingerprint: 80 bits, which nobody meets by making keys.
+/// The digits of a fingerprint: 80 bits, too many to match by generating keys.
 const DIGITS: usize = 20;
 
-/// Fewest digits by which a machine is found.
+/// The fewest digits that select a machine.
 const FEWEST: usize = 8;
 
-/// What a person compares: the beginning of a node's key, in groups.
+/// Returns the fingerprint that a user compares: the start of a node's key, in groups.
 #[must_use]
 pub fn fingerprint(node: &NodeKey) -> String {
     let digits: Vec<char> = node.to_string().chars().take(DIGITS).collect();
     digits.chunks(4).map(|group| group.iter().collect::<String>()).collect::<Vec<_>>().join("-")
 }
 
-/// A key.
+/// An enrolment key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Key {
-    /// What it is called, for people.
+    /// Its display name.
     pub name: String,
-    /// Facts about all sites that come by it.
+    /// The labels of all sites that join with it.
     pub labels: BTreeMap<String, String>,
-    /// Which projects they are for.
+    /// The projects that these sites are for.
     pub over: Vec<RightExtent>,
     /// Whether they may delete what other sites pushed. Stored after the list.
     #[serde(skip)]
     pub may_delete: bool,
-    /// [`InvitationSecret::hash`] of what shows it.
+    /// [`InvitationSecret::hash`] of its secret.
     pub secret: [u8; 32],
-    /// Until when it is good.
+    /// The expiry time.
     pub expires: Timestamp,
 }
 
-/// A machine that asked.
+/// A machine that asked to join.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Machine {
     /// Its key.
     pub node: NodeKey,
-    /// By which key it asked.
+    /// The enrolment key that it used.
     pub key: String,
-    /// From where, the first time.
+    /// The address of its first request.
     pub from: Option<IpAddr>,
-    /// When first.
+    /// The time of its first request.
     pub first: Timestamp,
-    /// When last, within an hour.
+    /// The time of its last request, to within an hour.
     pub last: Timestamp,
-    /// What is said of it.
+    /// Its labels.
     pub labels: BTreeMap<String, String>,
-    /// Which projects it is for.
+    /// The projects that it is for.
     pub over: Vec<RightExtent>,
     /// Whether it may delete what other sites pushed. Stored after the list.
     #[serde(skip)]
     pub may_delete: bool,
-    /// What its site is to be called, once it is approved.
+    /// The name of its site, once it is approved.
     pub site: Option<String>,
     /// The grant it got.
     pub grant: Option<RecordId>,
 }
 
-/// What to say to a machine.
+/// The response to a machine's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Heard {
-    /// It shows no key that is good.
+    /// It presented no valid key.
     Unknown,
-    /// There is no room for it on the list.
+    /// The list is full.
     Full,
-    /// It waits; whether the list has changed and is to be kept.
+    /// It has to wait. The flag says whether the list has changed and must be saved.
     Waits(bool),
-    /// A person approved it: it is at this place of the list.
+    /// A user approved it. Holds its index in the list.
     Approved(usize),
 }
 
-/// See the module.
+/// The enrolment keys, and the machines that asked to join.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Enrolment {
     /// The keys.
@@ -110,13 +110,13 @@ pub struct Enrolment {
 }
 
 impl Enrolment {
-    /// Forgets what has had its time.
+    /// Removes expired keys and machines.
     pub fn tidy(&mut self, now: Timestamp) {
         self.keys.retain(|key| now <= key.expires);
         self.machines.retain(|machine| now.since(machine.last) < FORGET + NOTED);
     }
 
-    /// Takes a key in; whether there is room for it, and none of its name.
+    /// Adds a key. Returns `false` if the list is full or the name is taken.
     pub fn add(&mut self, key: Key) -> bool {
         let may = self.keys.len() < MAX_KEYS && self.keys.iter().all(|known| known.name != key.name);
         if may {
@@ -125,14 +125,14 @@ impl Enrolment {
         may
     }
 
-    /// A machine asks.
+    /// Handles a machine's request to join.
     pub fn hear(&mut self, secret: &InvitationSecret, node: NodeKey, from: Option<IpAddr>, now: Timestamp) -> Heard {
         self.tidy(now);
         let hash = secret.hash();
         let key = self.keys.iter().find(|key| key.secret == hash);
         let known = self.machines.iter().position(|machine| machine.node == node);
         match (key, known) {
-            // The approval holds also when the key does not any more.
+            // The approval stays valid even if the key does not.
             (_, Some(at)) if self.machines.get(at).is_some_and(|machine| machine.site.is_some()) => Heard::Approved(at),
             (None, _) => Heard::Unknown,
             (Some(_), Some(at)) => {
@@ -167,7 +167,7 @@ impl Enrolment {
         }
     }
 
-    /// The one machine that waits and whose fingerprint begins so.
+    /// Returns the only waiting machine whose fingerprint has this prefix.
     pub fn waiting(&mut self, fingerprint: &str) -> Option<&mut Machine> {
         let digits: String = fingerprint.chars().filter(|c| *c != '-').flat_map(char::to_lowercase).collect();
         let is_it = |machine: &&mut Machine| machine.site.is_none() && machine.node.to_string().starts_with(&digits);
@@ -213,7 +213,7 @@ mod tests {
         assert!(enrolment.waiting(&shown).is_none(), "it is approved");
         assert_eq!(enrolment.hear(&SECRET, node(1), None, NOW), Heard::Approved(0));
         assert_eq!(enrolment.hear(&SECRET, node(2), None, NOW), Heard::Waits(false));
-        // The key ends; what was approved stands for a day.
+        // The key expires; an approval lasts for a day.
         let later = NOW.plus(Duration::from_secs(2 * 3600));
         assert_eq!(enrolment.hear(&SECRET, node(2), None, later), Heard::Unknown);
         assert_eq!(enrolment.hear(&SECRET, node(1), None, later), Heard::Approved(0));

@@ -1,8 +1,8 @@
-//! Requests to the administration interface that travel to another site: how they look on the way, and whom they are
-//! handed to. Owns no state. Whose word counts for what: `docs/why/access.md`.
+//! Forwarding of administration requests to another site: their wire format, and the choice of the site. The trust
+//! rules are in `docs/why/access.md`.
 //!
-//! Who serves one says first that it will; only then it is told what is wanted and who asks. So a request that did not
-//! arrive can be handed to another site, and one that may have been carried out never is.
+//! The receiver first confirms that it will serve a request, and only then gets the request and the caller's identity.
+//! So an undelivered request can be retried at another site, and one that may have been executed never is.
 
 use std::fmt;
 use std::future::Future;
@@ -19,33 +19,33 @@ use serde::{Deserialize, Serialize};
 
 use super::site::{Site, newest};
 
-/// What such an exchange begins with.
+/// The head of the exchange.
 pub const HEAD: &[u8] = b"administration/1";
 
-/// Longest request, with its body: as long as one by HTTP, and its words.
+/// The maximum size of a request: the HTTP body limit, plus its metadata.
 const MAX_REQUEST: usize = 96 * 1024;
 
-/// Longest answer.
+/// The maximum size of a response.
 pub const MAX_ANSWER: usize = 8 << 20;
 
-/// Longest beginning of an answer: its status and headers.
+/// The maximum size of a response's status and headers.
 const MAX_BEGINNING: usize = 32 * 1024;
 
-/// An answer goes in pieces of so many bytes.
+/// The chunk size of a response.
 const PIECE: usize = 128 * 1024;
 
-/// How long a site may take to say that it will serve a request.
+/// The timeout for a site to confirm that it will serve a request.
 const READY: Duration = Duration::from_secs(5);
 
 /// Authorities tried for one request.
 const TRIED: usize = 4;
 
-/// Who asks, as the site says it that hands a request on.
+/// The caller's identity, as the forwarding site sends it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ForwardedIdentity {
-    /// What was shown for a password or a secret, as in `Authorization`: for the other site to check by itself.
+    /// The presented password or secret, as in `Authorization`, for the other site to verify itself.
     Shown(String),
-    /// The site's own word, which counts when it administers the mesh.
+    /// The forwarding site's own assertion, accepted if it administers the mesh.
     Said(VouchedPrincipal),
 }
 
@@ -58,80 +58,80 @@ impl fmt::Debug for ForwardedIdentity {
     }
 }
 
-/// Whom a site says it found out.
+/// A principal that a site claims to have authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VouchedPrincipal {
-    /// Who sits at its machine.
+    /// The operator of its machine.
     Operator,
-    /// A person: the id, and what names the account in its generation.
+    /// A user: the id, and the stamp of the account's generation.
     Person(u32, u64),
     /// A robot, likewise.
     Robot(u32, u64),
 }
 
-/// A request on its way.
+/// A forwarded request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForwardedRequest {
-    /// The id under which both sites tell of it.
+    /// The request id that both sites log.
     pub request: String,
-    /// Who asks.
+    /// The caller's identity.
     pub asker: ForwardedIdentity,
     /// `GET` and so on.
     pub method: String,
     /// Path and query.
     pub target: String,
-    /// Headers that say something about it.
+    /// The relevant headers.
     pub headers: Vec<(String, String)>,
     /// The whole body.
     pub body: Vec<u8>,
 }
 
-/// What came of it.
+/// The response to a forwarded request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ForwardedResponse {
     /// The status.
     pub status: u16,
-    /// Headers that say something about it.
+    /// The relevant headers.
     pub headers: Vec<(String, String)>,
     /// The whole body.
     pub body: Bytes,
 }
 
-/// A site that hands a request on.
+/// A site that forwards a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     /// Its key.
     pub node: NodeKey,
-    /// What it is called.
+    /// Its name.
     pub site: String,
     /// Whether it administers the mesh.
     pub administers: bool,
 }
 
-/// An answer on its way.
+/// The future of a forwarded request's response.
 pub type ForwardFuture<'a> = Pin<Box<dyn Future<Output = ForwardedResponse> + std::marker::Send + 'a>>;
 
-/// What answers requests that other sites hand on.
+/// The handler of requests that other sites forward.
 pub trait Administration: fmt::Debug + std::marker::Send + Sync + 'static {
-    /// Answers one. Never fails: what goes wrong is an answer, too.
+    /// Handles a request. Never fails: errors are responses too.
     fn answer(&self, caller: Caller, asked: ForwardedRequest) -> ForwardFuture<'_>;
 }
 
-/// Why a request was not answered by another site.
+/// The reason that a forwarded request got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum ForwardError {
     /// There is no such site.
     #[error("no site is called {0:?}: `portolan mesh sites` shows them")]
     NoSite(String),
-    /// The node is alone.
+    /// The node is not connected to a mesh.
     #[error(
         "this node is not connected to its mesh, so it can't reach other sites: set mesh.listen and restart the node"
     )]
     Alone,
-    /// None of those who could do it was reached. Nothing was done.
+    /// No suitable site was reached. Nothing was done.
     #[error("{0} can't be reached at the moment, so nothing was done: try again later")]
     Unreachable(String),
-    /// It was reached, and then no more.
+    /// The site was reached, but then the connection was lost.
     #[error("{0} received the request but did not answer: check whether it took effect before you try again")]
     Lost(String),
     /// It is too long.
@@ -140,27 +140,27 @@ pub enum ForwardError {
 }
 
 impl Site {
-    /// Whether what this site says about the whole mesh counts.
+    /// Whether this site may administer the mesh.
     #[must_use]
     pub fn administers(&self) -> bool {
         let roster = self.records().present();
         roster.administers(&roster.me())
     }
 
-    /// The node of a site that would be let in.
+    /// Returns the node of a site that would be admitted.
     #[must_use]
     pub fn node_let_in(&self, site: &str) -> Option<NodeKey> {
         let (roster, trust) = (self.records().present(), self.records().trust());
         roster.keys().iter().copied().find(|node| newest(&trust, node).is_some_and(|grant| grant.site == site))
     }
 
-    /// What the site of a node is called. One request may ask this for every site, so it must read only that one.
+    /// Returns the site name of a node. One request may call this for every site, so it must read only that one.
     #[must_use]
     pub fn name_of(&self, node: &NodeKey) -> String {
         newest(&self.records().trust(), node).map(|grant| grant.site.clone()).unwrap_or_default()
     }
 
-    /// Other sites, those first that are connected, then those that were there a moment ago.
+    /// Lists other sites: first the connected ones, then those recently seen.
     pub async fn neighbours(&self, wanted: impl Fn(&NodeKey) -> bool) -> Vec<NodeKey> {
         let me = self.records().present().me();
         let Some(member) = self.member() else { return Vec::new() };
@@ -170,12 +170,12 @@ impl Site {
         sites.into_iter().map(|site| site.key).collect()
     }
 
-    /// Who hands something on.
+    /// Describes the site that forwards a request.
     pub(super) fn caller(&self, node: NodeKey) -> Caller {
         Caller { node, site: self.name_of(&node), administers: self.records().present().administers(&node) }
     }
 
-    /// Has an authority answer a request, within so long.
+    /// Forwards a request to an authority, with a timeout.
     pub async fn ask_authority(
         &self,
         asked: &ForwardedRequest,
@@ -186,7 +186,7 @@ impl Site {
         self.ask_one_of(&authorities, "a site that administers the mesh", asked, within).await
     }
 
-    /// Has a site answer a request, within so long.
+    /// Forwards a request to a site, with a timeout.
     pub async fn ask_site(
         &self,
         node: NodeKey,
@@ -258,10 +258,10 @@ async fn exchange(mut send: Send, mut recv: Recv, request: Bytes) -> io::Result<
     Ok(ForwardedResponse { status, headers, body: body.into() })
 }
 
-/// Serves a request that a peer hands on.
+/// Serves a request that a peer forwards.
 ///
 /// # Errors
-/// What went wrong with the link.
+/// A failure of the link.
 pub(super) async fn serve(administration: &dyn Administration, caller: Caller, exchange: Exchange) -> io::Result<()> {
     let Exchange { mut send, mut recv, .. } = exchange;
     recv.allow(2 * MAX_REQUEST as u64);

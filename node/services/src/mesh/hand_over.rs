@@ -28,13 +28,13 @@ const MAX_FRAME: usize = 4096;
 /// Most characters of a reason.
 const MAX_REASON: usize = 500;
 
-/// Between two reports of progress.
+/// The interval between progress reports.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a site may be silent.
+/// The longest time that a site may be silent.
 const ANSWER: Duration = Duration::from_secs(15);
 
-/// How long a site may report the same number of bytes.
+/// The longest time that a site may report the same number of bytes.
 const STALLED: Duration = Duration::from_secs(300);
 
 /// An image that a site is asked to hold.

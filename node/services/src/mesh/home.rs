@@ -1,7 +1,7 @@
-//! Tags of projects that have a home: that site alone commits them, so others hand theirs to it. Owns no state.
+//! Tags of projects that have a home. Only that site commits them, so other sites forward their tag requests to it.
 //!
-//! What a tag shall name is kept whole where it was pushed, and its record travels as any; so what is handed on is small, and
-//! the home gets the bytes as it gets all others.
+//! The image is stored whole where it was pushed, and its record replicates as usual. So the request is small, and the
+//! home fetches the bytes like any others.
 
 use std::fmt;
 use std::future::Future;
@@ -18,42 +18,43 @@ use serde::{Deserialize, Serialize};
 use super::forward::ForwardError;
 use super::site::Site;
 
-/// What such an exchange begins with.
+/// The head of the exchange.
 pub const HEAD: &[u8] = b"tags/1";
 
-/// Longest of its words: a hundred tags.
+/// The maximum size of a message: a hundred tags.
 const MAX_WORD: usize = 32 * 1024;
 
-/// How long the home may take: it may have to get the bytes first.
+/// The timeout for the home, which may have to fetch the bytes first.
 const ANSWER: Duration = Duration::from_secs(120);
 
-/// Tags that somebody wants to name a manifest.
+/// A request to point tags at a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HomeTagRequest {
-    /// The id under which both sites tell of it.
+    /// The request id that both sites log.
     pub request: String,
-    /// Who wants it.
+    /// The name of the caller.
     pub actor: String,
-    /// Where.
+    /// The repository.
     pub repository: RepositoryName,
-    /// What they shall name.
+    /// The digest of the manifest.
     pub digest: Digest,
-    /// Which.
+    /// The tags.
     pub tags: Vec<Tag>,
-    /// Whether none of them may be there.
+    /// Whether none of the tags may exist yet.
     pub are_new: bool,
 }
 
 impl HomeTagRequest {
-    /// Says which project is meant: at its home the name may be another's by now. It stands behind the id of the request, which
-    /// homes of an earlier version tell of as it is.
+    /// Adds the project's scope, because at the home the name may belong to another project by now. It is appended to
+    /// the request id, which homes of an earlier version log unchanged.
     #[must_use]
     pub fn within(mut self, project: &ScopeId) -> Self {
         self.request = format!("{}@{project}", self.request);
         self
     }
 
-    /// Takes out which project is meant; `None`: an earlier version asks, which says a name alone.
+    /// Removes the project's scope from the request id and returns it; `None` for a request of an earlier version,
+    /// which has only the name.
     fn take_project(&mut self) -> Option<String> {
         let (request, project) = self.request.rsplit_once('@')?;
         let is_scope = project.len() == 64 && project.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -63,33 +64,33 @@ impl HomeTagRequest {
     }
 }
 
-/// What the home says.
+/// The home's reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HomeVerdict {
-    /// They name it, durably.
+    /// The tags are committed durably.
     Done,
-    /// The manifest, or what it names, is not there yet: it is on its way, or will be asked for again.
+    /// The manifest or its content is not there yet: it is in transit, or will be requested again.
     NotYet,
-    /// This one is there already.
+    /// This tag exists already.
     Exists(Tag),
-    /// Nothing came of it, and nothing will: why.
+    /// The request is rejected permanently, for this reason.
     Refused(String),
 }
 
-/// An answer on its way.
+/// The future of a home's reply.
 pub type HomeVerdictFuture<'a> = Pin<Box<dyn Future<Output = HomeVerdict> + Send + 'a>>;
 
-/// What commits tags here that other sites want.
+/// The handler that commits tags here for other sites.
 pub trait Home: fmt::Debug + Send + Sync + 'static {
     /// The scope of the project that has this name now.
     fn scope(&self, project: &ProjectName) -> Option<ScopeId>;
 
-    /// Commits them in the project of this scope, or says why not.
+    /// Commits the tags in the project of this scope, or returns the reason for not doing so.
     fn tag(&self, peer: NodeKey, project: ScopeId, tagging: HomeTagRequest) -> HomeVerdictFuture<'_>;
 }
 
 impl Site {
-    /// Has the home of a project commit tags. A site that does not hold the project is told nothing.
+    /// Asks the home of a project to commit tags. Nothing is sent to a site that does not hold the project.
     pub async fn tag_at(
         &self,
         home: &str,
@@ -115,7 +116,7 @@ impl Site {
             answer = asked => answer,
             () = self.clock().sleep(ANSWER) => Err(io::ErrorKind::TimedOut.into()),
         };
-        // To say the same again is no harm, so it does not matter whether it was heard.
+        // The request is idempotent, so it does not matter whether it arrived.
         answer.map_err(|error| {
             tracing::info!(home, %error, request = tagging.request, "a project's home site did not answer");
             away()
@@ -127,7 +128,7 @@ impl Site {
 /// user.
 ///
 /// # Errors
-/// What went wrong with the link.
+/// A failure of the link.
 pub(super) async fn serve(home: &dyn Home, site: &Site, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
     let Exchange { mut send, mut recv, .. } = exchange;
     recv.allow(2 * MAX_WORD as u64);

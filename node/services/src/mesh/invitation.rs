@@ -1,4 +1,4 @@
-//! Invitations: what a person hands to a machine that is to join, and what is kept of it here. Owns no state.
+//! Invitations: the token that a user gives to a joining machine, and its stored form.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +14,7 @@ use protocol::trust::RightExtent;
 use protocol::{Timestamp, canonical};
 use serde::{Deserialize, Serialize};
 
-/// What a token begins with: its kind and version.
+/// The prefix of a token: its kind and version.
 const PREFIX: &str = "portolan-join-1.";
 
 /// Most characters of a token.
@@ -23,22 +23,22 @@ const MAX_TOKEN: usize = 4096;
 /// Most addresses in a token.
 pub const MAX_ADDRESSES: usize = 8;
 
-/// What the machine that joins is given: where to go, whom to believe, what to show there.
+/// The token for a joining machine: the inviter's addresses, the keys to trust, and the secret to present.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InvitationToken {
-    /// The key all trust of the mesh begins at.
+    /// The mesh's root key.
     pub root: NodeKey,
     /// The node that invites.
     pub inviter: NodeKey,
-    /// Where it is.
+    /// The inviter's addresses.
     pub addresses: Vec<PeerAddress>,
-    /// What shows the invitation.
+    /// The secret of the invitation.
     pub secret: InvitationSecret,
-    /// Until when it is good.
+    /// The expiry time.
     pub expires: Timestamp,
 }
 
-/// Text that is no token.
+/// The text is not a valid token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this is not an invitation: expected one line that begins with {PREFIX:?}, as printed by `portolan mesh invite`"
@@ -67,29 +67,29 @@ impl FromStr for InvitationToken {
     }
 }
 
-/// What is kept of an invitation.
+/// A stored invitation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invitation {
-    /// What its site is to be called.
+    /// The name of the invited site.
     pub site: String,
-    /// Facts about the site.
+    /// The site's labels.
     pub labels: BTreeMap<String, String>,
-    /// Which projects it is for.
+    /// The projects that it is for.
     pub over: Vec<RightExtent>,
-    /// Whether it is to take others in and administer.
+    /// Whether it may admit other sites and administer.
     pub authority: bool,
     /// Whether it may delete what other sites pushed. Stored after the list.
     #[serde(skip)]
     pub may_delete: bool,
-    /// [`InvitationSecret::hash`] of what shows it.
+    /// [`InvitationSecret::hash`] of its secret.
     pub secret: [u8; 32],
-    /// Until when it is good.
+    /// The expiry time.
     pub expires: Timestamp,
-    /// Who used it, and the grant it got: the same machine may ask again when it did not hear the answer.
+    /// The node that used it, and the grant it got. The same machine may retry if it lost the response.
     pub used: Option<(NodeKey, RecordId)>,
 }
 
-/// What a newcomer shows, and when.
+/// A joining machine's credentials, and the time of its request.
 #[derive(Clone, Copy, Debug)]
 struct Showing {
     secret: [u8; 32],
@@ -97,19 +97,19 @@ struct Showing {
     now: Timestamp,
 }
 
-/// What an invitation is judged by; all have to hold.
+/// A condition for accepting an invitation. All must hold.
 type Condition = fn(&Invitation, &Showing) -> bool;
 
-/// Whoever shows its secret was given it.
+/// The presented secret matches.
 const IS_KNOWN: Condition = |invitation, shown| invitation.secret == shown.secret;
 
-/// One machine is let in by it, which may ask again.
+/// It admits one machine, which may retry.
 const IS_FREE: Condition = |invitation, shown| invitation.used.is_none_or(|(node, _)| node == shown.by);
 
-/// It is used in time. The machine that did so has its answer for ever.
+/// It is used before it expires. The machine that used it can retry indefinitely.
 const IS_IN_TIME: Condition = |invitation, shown| invitation.used.is_some() || shown.now <= invitation.expires;
 
-/// Which of the invitations a newcomer shows, if it is good for this machine now.
+/// Returns the index of the invitation that a joining machine presents, if it is valid for that machine now.
 #[must_use]
 pub fn shown(invitations: &[Invitation], secret: &InvitationSecret, by: &NodeKey, now: Timestamp) -> Option<usize> {
     let showing = Showing { secret: secret.hash(), by: *by, now };
@@ -166,7 +166,7 @@ mod tests {
         };
         assert!(at(&invitation, &secret, &one, 4000));
         assert!(at(&used, &secret, &one, 9000), "the same machine did not hear the answer");
-        // Each attempt, what it fails for, and that nothing else is in its way.
+        // Each attempt fails one condition, and passes the others.
         let attempts = [
             ("expired", &invitation, secret, one, 5001, [IS_KNOWN, IS_FREE]),
             ("guessed", &invitation, InvitationSecret([4; 32]), one, 4000, [IS_FREE, IS_IN_TIME]),
@@ -200,7 +200,7 @@ mod tests {
         assert_eq!((at(&elsewhere, 2), at(&here, 3)), (None, None));
         let showing = Showing { secret: InvitationSecret([2; 32]).hash(), by, now: Timestamp(1) };
         assert_eq!(judged(&elsewhere, &showing, &[IS_FREE, IS_IN_TIME]), Some(0), "were secrets not compared");
-        // What is kept of it opens nothing either.
+        // The stored hash is not accepted as the secret either.
         assert_eq!(shown(&here, &InvitationSecret(here[0].secret), &by, Timestamp(1)), None);
     }
 }

@@ -19,25 +19,25 @@ use serde::{Deserialize, Serialize};
 use super::hand_over::{HandOverFuture, HandOverRequest};
 use super::site::Site;
 
-/// What such an exchange begins with.
+/// The head of the exchange.
 pub const HEAD: &[u8] = b"keep/1";
 
-/// How long a promise lasts.
+/// The duration of a promise.
 pub const PROMISED_FOR: Duration = Duration::from_secs(600);
 
-/// Most manifests of one question.
+/// The most manifests in one request.
 pub const MAX_KEPT_MANIFESTS: usize = 64;
 
-/// Most blobs of one question.
+/// The most blobs in one request.
 pub const MAX_KEPT_BLOBS: usize = 2048;
 
-/// The longest question, in bytes.
+/// The maximum size of a request in bytes.
 const MAX_QUESTION: usize = 512 * 1024;
 
-/// How long an exchange may take, with the way to the site.
+/// The timeout of an exchange, including connecting to the site.
 const ANSWER: Duration = Duration::from_secs(10);
 
-/// What a site is asked to keep.
+/// The content that a site is asked to keep.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeepRequest {
     /// The scope of the project.
@@ -88,7 +88,7 @@ impl Site {
     }
 }
 
-/// Answers a peer. One that may not hold the project is told what it would be told of content that is not here.
+/// Serves a peer. A peer that may not hold the project gets the same response as for absent content.
 pub(super) async fn serve(keeper: &dyn CopyKeeper, site: &Site, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
     let Exchange { mut send, mut recv, .. } = exchange;
     recv.allow(2 * MAX_QUESTION as u64);

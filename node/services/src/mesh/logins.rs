@@ -15,17 +15,17 @@ use protocol::seam::Clock;
 
 use super::site::Site;
 
-/// What the exchange begins with.
+/// The head of the exchange.
 pub const HEAD: &[u8] = b"log-in/1";
-/// What the exchange begins with for a step of a log-in at a provider. `registry::oidc` knows what its bytes mean.
+/// The head of the exchange for a step of a log-in at a provider. `registry::oidc` defines its payload.
 pub const PROVIDER_HEAD: &[u8] = b"provider-log-in/1";
 
-/// The longest question or answer.
+/// The maximum size of a request or response.
 const MAX_MESSAGE: usize = 40 * 1024;
 
 /// Checks log-ins for other sites.
 pub trait LoginChecks: Debug + Send + Sync + 'static {
-    /// Answers one question.
+    /// Handles one request.
     fn check_for(self: Arc<Self>, peer: NodeKey, question: Vec<u8>) -> PortFuture<'static, Vec<u8>>;
 }
 
@@ -36,11 +36,11 @@ impl Site {
         self.neighbours(|node| roster.administers(node)).await
     }
 
-    /// Sends a question to an authority in the exchange with this head. The authority goes on when the client hangs up, so
-    /// the client's place stays taken until the answer, or until the turn's patience ends.
+    /// Sends a request to an authority in the exchange with this head. The authority continues if the client
+    /// disconnects, so the client's slot stays taken until the response or the turn's timeout.
     ///
     /// # Errors
-    /// What went wrong with the link. A site of version 0.2 closes the exchange.
+    /// A failure of the link. A site of version 0.2 closes the exchange.
     pub(crate) async fn ask_about_login(
         &self,
         (authority, head): (NodeKey, &'static [u8]),
@@ -60,17 +60,17 @@ impl Site {
     }
 }
 
-/// A client's turn to have authorities asked.
+/// A client's slot for requests to authorities.
 #[derive(Debug)]
 pub(crate) struct LoginTurn {
     pub(crate) place: Arc<WorkSlot>,
     pub(crate) tasks: TaskScope,
-    /// How long one authority may take.
+    /// The timeout for one authority.
     pub(crate) patience: Duration,
 }
 
 impl LoginTurn {
-    /// Runs an exchange that keeps the place, also when this future is dropped.
+    /// Runs an exchange that holds the slot, even if this future is dropped.
     async fn outlasting(
         &self,
         clock: &dyn Clock,

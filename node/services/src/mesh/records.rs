@@ -1,7 +1,7 @@
-//! The records of this node as the mesh asks for them: a port over the store. Owns the present roster.
+//! The mesh's port to this node's records, implemented over the store. Owns the current roster.
 //!
-//! What others said is in the metadata and in the directory before the mesh hears that it is kept: whoever is told by a
-//! peer that an account is shut out finds it shut out here.
+//! Records from other sites are in the metadata and in the directory before the mesh learns that they are stored. So
+//! once a peer reports that an account is disabled, it is disabled here.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -21,20 +21,20 @@ use crate::directory::Directory;
 use storage::Store;
 use storage::meta::MetaError;
 
-/// The setting that keeps what the mesh wants to find again.
+/// The setting that stores the peers to try after a restart.
 const MEMORY: &str = "mesh.memory";
 
-/// How often grants are looked at that begin and lapse with time alone.
+/// The interval between checks for grants that begin or lapse with time alone.
 const LOOK: Duration = Duration::from_secs(600);
 
-/// See the module.
+/// This node's records and roster, as the mesh uses them.
 #[derive(Debug)]
 pub struct SiteRecords {
     store: Arc<Store>,
     directory: Arc<Directory>,
     clock: Arc<dyn Clock>,
     roster: Mutex<Arc<SiteRoster>>,
-    /// Of the roster too: it changes with time alone when a grant lapses.
+    /// Also signals changes of the roster, which changes with time alone when a grant lapses.
     changes: watch::Sender<u64>,
 }
 
@@ -67,8 +67,8 @@ impl SiteRecords {
         self.present()
     }
 
-    /// Follows the store for as long as it is polled: makes the roster anew when trust or the projects changed, then
-    /// tells of the commit. Grants begin and lapse with time, so now and then it looks without a commit.
+    /// Follows the store for as long as it is polled: rebuilds the roster when trust or the projects change, then
+    /// signals the commit. Grants begin and lapse with time, so it also checks periodically.
     pub async fn follow(&self) {
         let mut commits = self.store.meta().commits();
         let mut look = self.clock.sleep(LOOK);
@@ -82,7 +82,7 @@ impl SiteRecords {
                     self.renew(true).await;
                 }
             }
-            // A verdict on a site, or a conflict that somebody settled, changes accounts without a word about them.
+            // A site's revocation or a resolved conflict changes accounts without any record about them.
             if let Err(error) = self.directory.refresh().await {
                 tracing::warn!(%error, "account changes can't be read");
             }
@@ -108,14 +108,14 @@ impl SiteRecords {
         *self.roster.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(roster);
     }
 
-    /// The scope of a project of this name that is private.
+    /// Returns the scope of the project with this name, if it is private.
     #[must_use]
     pub fn private(&self, name: &str) -> Option<ScopeId> {
         let name: ProjectName = name.parse().ok()?;
         self.directory.read(|book| book.project(&name).filter(|project| !project.settings.public).map(|one| one.scope))
     }
 
-    /// Who may say what.
+    /// The mesh's trust state.
     #[must_use]
     pub fn trust(&self) -> Arc<MeshTrust> {
         self.store.meta().trust()
@@ -167,7 +167,7 @@ impl RecordStore for SiteRecords {
     fn recall(&self) -> PortFuture<'_, SavedPeers> {
         Box::pin(async move {
             let bytes = self.store.meta().setting(MEMORY).await.map_err(io)?;
-            // Of a version that wrote it otherwise: it is only a memory.
+            // Another version's format is ignored: this is only a cache.
             Ok(bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
         })
     }

@@ -1,4 +1,4 @@
-//! Residency: whether the bytes of a repository may be at a site. Every way of bytes asks here.
+//! Residency: whether the bytes of a repository may be at a site. Every transfer path checks here.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +11,14 @@ use protocol::roster::Roster as _;
 use super::site::{Site, newest};
 use crate::directory::DirectorySnapshot;
 
-/// Why bytes may not go somewhere. It names a repository, so it is only for callers who may see that.
+/// A transfer forbidden by a residency policy. It names a repository, so it is only for callers who may see that.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the replication policy {policy:?} keeps the content of {repository} {}, and {obstacle}", self.allowed())]
 pub struct ResidencyRefusal {
     repository: RepositoryName,
     policy: String,
     regions: BTreeSet<String>,
-    /// What is outside them, and what to do instead.
+    /// The destination outside these regions, and advice on what to do instead.
     obstacle: String,
 }
 
@@ -53,7 +53,7 @@ pub struct RepositoryResidency {
 }
 
 impl RepositoryResidency {
-    /// That of a repository in the project that has its name, or that a push would create.
+    /// Returns the residency of a repository in the project that has its name, or that a push would create.
     #[must_use]
     pub fn of(book: &DirectorySnapshot, repository: &RepositoryName) -> Option<Self> {
         if book.placement_rules().is_empty() {
@@ -62,7 +62,8 @@ impl RepositoryResidency {
         Self::in_scope(book, book.project(&repository.project()).map(|project| project.scope), repository)
     }
 
-    /// That of a repository in the project of this scope, which may be deleted. `None`: its bytes may be anywhere.
+    /// Returns the residency of a repository in the project of this scope, which may be deleted. `None`: its bytes may
+    /// be anywhere.
     #[must_use]
     pub fn in_scope(book: &DirectorySnapshot, scope: Option<ScopeId>, repository: &RepositoryName) -> Option<Self> {
         if scope.and_then(|scope| book.project_of(&scope)).is_some_and(|project| project.proxied.is_some()) {

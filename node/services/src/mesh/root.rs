@@ -1,7 +1,8 @@
-//! What only the root may say, as text that goes to the machine with the root key and comes back signed. Pure.
+//! Statements that only the root may make, as text that goes to the machine with the root key and comes back signed.
+//! Pure.
 //!
-//! That machine needs no node. It is shown what it signs as read from the very bytes it signs, never as somebody described
-//! them; a request says nothing else.
+//! That machine needs no node. The summary that it displays is decoded from the very bytes that it signs, never taken
+//! from a description; a request contains nothing else.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,41 +20,41 @@ use serde::{Deserialize, Serialize};
 
 use super::enrolment::fingerprint;
 
-/// What a request begins with.
+/// The prefix of a request.
 const ASKED: &str = "portolan-root-request-1.";
 
-/// What comes back begins with this.
+/// The prefix of a signed response.
 const SIGNED: &str = "portolan-root-signed-1.";
 
 /// Most characters of either.
 pub const MAX_TEXT: usize = 1024 * 1024;
 
-/// Text that is neither.
+/// An invalid request or response text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RootTextError {
-    /// No request.
+    /// The text is not a valid request.
     #[error("this is not a root request: expected the line printed by `portolan mesh root request`")]
     Request,
-    /// Nothing signed.
+    /// The text is not a valid signed response.
     #[error("this is not a signed root request: expected the line printed by `portolan mesh root sign`")]
     Signed,
-    /// For another root.
+    /// The text is for another root.
     #[error("this is for the root key of another mesh")]
     Root,
 }
 
-/// What the root is asked to say.
+/// The statements that the root is asked to sign.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnsignedRootStatements {
     /// The root.
     pub root: NodeKey,
-    /// When it was asked, by the clock of the site that asks: an offline machine may have none.
+    /// The time of the request, by the requesting site's clock: an offline machine may have none.
     pub at: Timestamp,
-    /// The words.
+    /// The statements.
     pub words: Vec<RootStatement>,
 }
 
-/// What the root has said.
+/// The statements that the root has signed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedRootStatements(pub Vec<EncodedRecord>);
 
@@ -93,16 +94,16 @@ impl FromStr for SignedRootStatements {
 }
 
 impl UnsignedRootStatements {
-    /// What is asked for, a line each.
+    /// Describes the requested statements, one per line.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
         self.words.iter().map(|word| line(word.kind, &word.value)).collect()
     }
 
-    /// Says it all, as the root.
+    /// Signs all statements with the root key.
     ///
     /// # Errors
-    /// [`RootTextError::Root`]; [`RootTextError::Request`] when something in it can't be said.
+    /// [`RootTextError::Root`]; [`RootTextError::Request`] if a statement is invalid.
     pub fn sign(self, root: &NodeSecret, entropy: &dyn Entropy) -> Result<SignedRootStatements, RootTextError> {
         if root.key() != self.root {
             return Err(RootTextError::Root);
@@ -119,7 +120,7 @@ impl UnsignedRootStatements {
 }
 
 impl SignedRootStatements {
-    /// The records, when each is the word of this root about who is in its mesh.
+    /// Returns the records, if each is a trust record signed by this root.
     pub fn open(self, root: &NodeKey) -> Result<Vec<StoredRecord>, RootTextError> {
         let scope = ScopeId::trust(&MeshId::of(root));
         let read = |EncodedRecord { record, value }| {
@@ -134,14 +135,14 @@ impl SignedRootStatements {
     }
 }
 
-/// What was said, a line each.
+/// Describes signed statements, one per line.
 #[must_use]
 pub fn lines(said: &[StoredRecord]) -> Vec<String> {
     let read = |held: &StoredRecord| Some(line(held.record.body()?.kind, held.value.as_deref()?));
     said.iter().filter_map(read).collect()
 }
 
-/// What a word says, as read from its bytes.
+/// Describes a statement by decoding its bytes.
 fn line(kind: RecordKind, value: &[u8]) -> String {
     match Value::read(kind, value) {
         Ok(Value::Grant(grant)) => {

@@ -1,7 +1,8 @@
-//! Who is who in the mesh, and who may hold what, as of one moment: made of trust and of the projects known here.
+//! A snapshot of the mesh's sites and the scopes that each may hold, built from trust and the projects known here.
 //!
-//! A [`SiteRoster`] never changes; whoever needs the present one asks for it again. Rights are worked out once for each
-//! class of sites with the same rights, so that a thousand sites with a thousand projects cost what differs among them.
+//! A [`SiteRoster`] is immutable; callers fetch it again for the current state. Rights are computed once for each class
+//! of sites with the same rights, so the cost of a thousand sites with a thousand projects depends on how much they
+//! differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,45 +15,45 @@ use protocol::roster::{Audience, Roster, SitePlacement};
 use protocol::trust::{GrantRight, Handshake, MeshTrust, RightExtent};
 use protocol::{ProjectName, Timestamp};
 
-/// Most narrow audiences told apart; scopes of others are slower to spread, and nothing worse.
+/// The most distinct narrow audiences. Scopes of further ones only spread more slowly.
 const MAX_AUDIENCES: usize = 256;
 
-/// The scope of nothing: by it only rights over everything, or over a name, are asked for.
+/// A placeholder scope, which matches only rights over everything or over a name.
 const NO_PROJECT: ScopeId = ScopeId([0; 32]);
 
-/// Which classes of sites may do something.
+/// For each class of sites, whether it has some right.
 type Classes = Arc<[bool]>;
 
-/// A site that would be let in.
+/// A site that would be admitted.
 #[derive(Debug)]
 struct Site {
     place: SitePlacement,
-    /// By which it would be let in.
+    /// The grant that would admit it.
     grant: RecordId,
-    /// Which class of rights it has.
+    /// Its class of rights.
     class: usize,
 }
 
-/// See the module.
+/// The mesh's sites and their rights at one moment.
 #[derive(Debug)]
 pub struct SiteRoster {
     me: NodeKey,
     trust: Arc<MeshTrust>,
     keys: Vec<NodeKey>,
     sites: BTreeMap<NodeKey, Site>,
-    /// Of every node that has a grant, ended or not.
+    /// The record rate limit of every node that has a grant, ended or not.
     allowances: BTreeMap<NodeKey, Option<RecordAllowance>>,
-    /// A grant of each class: what it may hold, all of the class may.
+    /// Representative grants of each class: all its sites may hold the same scopes.
     classes: Vec<Vec<RecordId>>,
     names: BTreeMap<ScopeId, ProjectName>,
-    /// Which of these classes may hold the scope: a project's, or that of what is known of people.
+    /// The classes that may hold each scope: a project's, or that of user details.
     allowed: BTreeMap<ScopeId, Classes>,
     audiences: Vec<Audience>,
     audience_of: BTreeMap<ScopeId, u64>,
 }
 
 impl SiteRoster {
-    /// The roster as `me` sees it: by this trust, at this time, with these projects.
+    /// Builds the roster as `me` sees it, from this trust, time and projects.
     #[must_use]
     pub fn new(me: NodeKey, trust: Arc<MeshTrust>, scopes: &[(ProjectName, ScopeId)], now: Timestamp) -> Self {
         let mut sites = BTreeMap::new();
@@ -149,25 +150,25 @@ impl SiteRoster {
         Arc::ptr_eq(&self.trust, trust) && self.names.len() == scopes
     }
 
-    /// The sites that would be let in.
+    /// The sites that would be admitted.
     #[must_use]
     pub fn keys(&self) -> &[NodeKey] {
         &self.keys
     }
 
-    /// The grant by which a site would be let in.
+    /// The grant by which a site would be admitted.
     #[must_use]
     pub fn grant_of(&self, site: &NodeKey) -> Option<&protocol::trust::Grant> {
         self.trust.grant(&self.sites.get(site)?.grant)
     }
 
-    /// Whether what a site says about the whole mesh counts.
+    /// Whether a site may administer the mesh.
     #[must_use]
     pub fn administers(&self, site: &NodeKey) -> bool {
         self.may(site, GrantAction::Administer, &ScopeId::mesh_wide(self.trust.mesh()), None)
     }
 
-    /// Whether a site is one of these: by its name, or by a label it has, `NAME=VALUE`.
+    /// Whether a site matches one of these entries: its name, or one of its labels as `NAME=VALUE`.
     #[must_use]
     pub fn is_one_of(&self, site: &NodeKey, sites: &BTreeSet<String>) -> bool {
         let Some(said) = self.sites.get(site).and_then(|site| self.trust.grant(&site.grant)) else { return false };
@@ -183,7 +184,7 @@ impl SiteRoster {
         self.may(site, GrantAction::Tag, scope, Some(project))
     }
 
-    /// Whether a site may hold whatever project there is.
+    /// Whether a site may hold every project.
     #[must_use]
     pub fn holds_all(&self, site: &NodeKey) -> bool {
         self.may(site, GrantAction::Hold, &NO_PROJECT, None)
@@ -240,8 +241,8 @@ impl Roster for SiteRoster {
         }
         match self.allowed.get(scope) {
             Some(allowed) => allowed.get(of.class).copied().unwrap_or(false),
-            // Whose name is not known (yet): what a grant says of the scope itself counts. This site may ask for it: who hands it on
-            // knows the name, and what comes is judged by that.
+            // If the project's name is not known (yet), only rights over the scope itself apply. This site may still
+            // request it: the sender knows the name, and the received records are checked against that.
             None => {
                 *site == self.me
                     || self.classes.get(of.class).is_some_and(|grants| {
@@ -358,7 +359,7 @@ mod tests {
         assert_eq!(roster.audience_of(&scope(1)), roster.audience_of(&scope(2)));
         assert_ne!(roster.audience_of(&scope(1)), roster.audience_of(&scope(3)));
         assert_eq!(at(3).audiences().len(), 1, "of scopes this site is not in it knows nobody");
-        // What is not known by name yet is taken from those who know it, and given to nobody by pattern.
+        // A scope whose name is not known yet is accepted from sites that know it, but sent to nobody by pattern.
         assert!(at(3).may_hold(&key(3), &scope(9)) && !at(3).may_hold(&key(4), &scope(9)));
     }
 

@@ -1,4 +1,4 @@
-//! When the peers that a site tries after a restart are written to disk. The overlay reshuffles them all the time.
+//! The rule for when to save the peers that a site tries after a restart. The overlay reshuffles them all the time.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What this node does for peers beyond records, and what it tells of itself. Owns nothing: it asks the site.
+//! This node's services for peers beyond records, and its status reports. It holds no state, and queries the site.
 
 use std::fmt;
 use std::io::Error;
@@ -21,22 +21,22 @@ use super::keep::{self, CopyKeeper};
 use super::logins::{self, LoginChecks};
 use super::site::{Site, certify, leaving, links, ping, positions, time};
 
-/// How this node is doing, asked each second.
+/// The callback for this node's status, polled each second.
 pub type Condition = Arc<dyn Fn() -> presence::PresenceFields + Send + Sync>;
 
 /// The head of the exchange about the progress of replication policies.
 pub const PLACEMENT_HEAD: &[u8] = b"placement/1";
 
-/// Tells peers how far this site is with the replication policies.
+/// Reports this site's progress with the replication policies to peers.
 pub trait PlacementReports: fmt::Debug + Send + Sync + 'static {
     /// Answers one exchange.
     fn serve(&self, peer: NodeKey, exchange: Exchange) -> PortFuture<'_, ()>;
 }
 
-/// The head of the exchange in which a site tells when the images of a project were last pulled there.
+/// The head of the exchange in which a site reports when the images of a project were last pulled there.
 pub const PULLS_HEAD: &[u8] = b"pulls/1";
 
-/// Tells peers what was pulled at this site.
+/// Reports this site's pulls to peers.
 pub trait PullReports: fmt::Debug + Send + Sync + 'static {
     /// Answers one exchange.
     fn report_pulls(&self, peer: NodeKey, exchange: Exchange) -> PortFuture<'_, ()>;
@@ -51,34 +51,34 @@ pub trait SharedDownloads: fmt::Debug + Send + Sync + 'static {
     fn sent(&self, link: &Link, class: TransferClass, bytes: u64);
 }
 
-/// See the module.
+/// The dispatcher of peers' exchanges.
 pub struct SiteServices {
     /// The site.
     pub site: Arc<Site>,
-    /// How it is doing.
+    /// The callback for its status.
     pub condition: Condition,
     /// Checks the blobs of which peers received a bad piece.
     pub damage: Arc<DamageChecks>,
 }
 
-/// What a node does for peers that takes more than its site: `app` puts it together.
+/// The handlers for peers that need more than the site. `app` assembles them.
 #[derive(Debug)]
 pub struct Exchanges {
-    /// Who may log in where.
+    /// The handler for password verifiers.
     pub accounts: Arc<Accounts>,
-    /// What checks log-ins with identity sources.
+    /// The handler for log-ins with identity sources.
     pub logins: Arc<dyn LoginChecks>,
-    /// What reports on replication policies.
+    /// The handler for reports on replication policies.
     pub placement: Arc<dyn PlacementReports>,
-    /// What carries out the steps of log-ins at providers.
+    /// The handler for the steps of log-ins at providers.
     pub provider_logins: Arc<dyn LoginChecks>,
-    /// What reports on pulls.
+    /// The handler for reports on pulls.
     pub pulls: Arc<dyn PullReports>,
-    /// What answers requests that peers hand on.
+    /// The handler for forwarded requests.
     pub administration: Arc<dyn Administration>,
-    /// What promises to keep the copies that peers prune.
+    /// The handler that promises to keep the copies that peers prune.
     pub keeper: Arc<dyn CopyKeeper>,
-    /// What commits tags that peers want.
+    /// The handler that commits tags for peers.
     pub home: Arc<dyn Home>,
     /// The downloads that peers follow or order.
     pub downloads: Arc<dyn SharedDownloads>,
@@ -90,7 +90,7 @@ impl fmt::Debug for SiteServices {
     }
 }
 
-/// Exchanges by their heads. Each has a file of its own; a site whose grant has lapsed gets its next one, and no other.
+/// Dispatches exchanges by their heads; each has its own file. A site whose grant has lapsed can only renew it.
 impl Services for SiteServices {
     fn serve(&self, peer: NodeKey, terms: PeerTerms, exchange: Exchange) -> PortFuture<'_, ()> {
         if let Some(more) = self.site.exchanges().filter(|_| terms == PeerTerms::Full) {
@@ -133,7 +133,8 @@ impl Services for SiteServices {
                 (certify::HEAD, PeerTerms::Full) => self.site.certify_peer(peer, exchange).await.map_err(Error::other),
                 (time::HEAD, PeerTerms::Full) => self.site.tell_the_time(exchange).await.map_err(Error::other),
                 (leaving::HEAD, PeerTerms::Full) => self.site.take_leave(peer, exchange).await.map_err(Error::other),
-                // Dropped, the peer sees that nobody serves that here: a newer version of it may ask for more.
+                // Dropping the stream signals that the service is not offered here. A newer peer may request unknown
+                // ones.
                 (head, _) => {
                     tracing::debug!(?peer, head = %head.escape_ascii(), "a peer asks for a service it can't have here");
                     Ok(())

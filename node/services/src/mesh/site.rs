@@ -1,10 +1,10 @@
-//! This site among others: whom it invites and takes in, and what it says of their rights.
+//! This site's membership in the mesh: inviting and admitting other sites, and managing their rights.
 //!
-//! Owns the handle of the running member, once there is one. Grants and revocations are records, written through the store
-//! like everything else. What it does is in the files below: inviting sites (`inviting`) and taking them in (`welcome`)
-//! with ids of their own (`ids`), machines that ask ([`enrolment`]), new grants ([`renewal`]), rights that end
-//! ([`ending`], [`leaving`]), the root's word ([`rooted`]), what is seen of all sites ([`shown`], [`ping`], [`links`]), what time it is
-//! ([`time`]), and for which names a site vouches ([`certify`]).
+//! Owns the handle of the running member, once there is one. Grants and revocations are records, written through the
+//! store like everything else. The submodules cover invitations (`inviting`), admission (`welcome`), id blocks (`ids`),
+//! machines that ask to join ([`enrolment`]), grant renewal ([`renewal`]), revocation and departure ([`ending`],
+//! [`leaving`]), root statements ([`rooted`]), the status of all sites ([`shown`], [`ping`], [`links`]), clock
+//! correction ([`time`]), and a site's CA certificate ([`certify`]).
 
 mod absence;
 mod arrivals;
@@ -59,31 +59,31 @@ use storage::meta::{Act, ActorOrigin, EventDetail, GovernedChange, GovernedKind,
 use inviting::MAX_INVITATIONS;
 pub use inviting::SiteToInvite;
 
-/// Fewest characters by which a site is meant that is named by its key.
+/// The shortest key prefix that selects a site.
 const MIN_KEY: usize = 8;
 
-/// Why something about the mesh was not done.
+/// The reason that a mesh operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum MeshError {
-    /// A word that can't be.
+    /// An argument is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// Of several sites some can't be invited, so none was.
+    /// Some of several sites can't be invited, so none was.
     #[error("no site was invited: {0}")]
     Several(String),
     /// There is no such site.
     #[error("no site is called {0:?}: `portolan mesh sites` shows them")]
     NoSite(String),
-    /// No machine with this fingerprint asks to be let in.
+    /// No machine with this fingerprint is asking to join.
     #[error("no machine {0:?} is waiting for approval, or several match: `portolan mesh pending` shows them")]
     NoMachine(String),
-    /// No invitation or key is called so.
+    /// No invitation or key has this name.
     #[error("no invitation and no enrolment key is called {0:?}: `portolan mesh pending` shows them")]
     NoInvitation(String),
-    /// A site of that name is there, or invited.
+    /// A site of that name exists or is invited.
     #[error("a site called {0:?} already exists or is invited: choose another name")]
     Taken(String),
-    /// This node's grant does not say so.
+    /// This node's grant does not allow it.
     #[error(
         "this site may not do that: it has no right to issue grants. Do it at an authority (`portolan mesh sites`)"
     )]
@@ -91,7 +91,7 @@ pub enum MeshError {
     /// Another authority suspended this one.
     #[error("this site is suspended by another authority: only the root key can lift the suspension")]
     Suspended,
-    /// That site does not stand below this one; who may judge it.
+    /// That site is not below this one. The text says who may revoke it.
     #[error("this site has no authority over that site: {0}")]
     NotBelow(String),
     /// Only authorities are suspended.
@@ -99,7 +99,7 @@ pub enum MeshError {
         "{0:?} is not an authority that this site may suspend: for a site below this one, use `portolan mesh revoke`"
     )]
     NotSuspended(String),
-    /// All ids are shared out.
+    /// All id blocks are allocated.
     #[error(
         "this site has no block of ids left for a new site: invite it at the first site, or use the root key to \
          create an authority (`portolan mesh root request authority SITE`)"
@@ -117,70 +117,70 @@ pub enum MeshError {
     /// Another site was not reached, or did not answer.
     #[error("{0}")]
     Unreached(String),
-    /// The files that say who this node is.
+    /// The node's identity files can't be used.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The store.
+    /// The store failed.
     #[error(transparent)]
     Meta(#[from] MetaError),
 }
 
-/// What a site is made of.
+/// The dependencies of a site.
 #[derive(Debug)]
 pub struct OpenSite {
-    /// What is kept.
+    /// The store.
     pub store: Arc<Store>,
     /// The records as the mesh sees them, and the roster.
     pub records: Arc<SiteRecords>,
-    /// Who this node is.
+    /// The node's identity files.
     pub papers: IdentityFiles,
-    /// Time, which others may put right.
+    /// The clock, which peers may correct.
     pub time: Arc<CorrectedClock>,
     /// Randomness.
     pub entropy: Arc<dyn Entropy>,
-    /// What it shows clients.
+    /// The certificates that it presents to clients.
     pub certificates: Arc<Certificates>,
-    /// Where others are told to find this node.
+    /// The addresses that this node advertises.
     pub advertised: Vec<PeerAddress>,
 }
 
-/// See the module.
+/// This node's site in the mesh.
 #[derive(Debug)]
 pub struct Site {
     store: Arc<Store>,
     records: Arc<SiteRecords>,
     papers: IdentityFiles,
     clock: Arc<dyn Clock>,
-    /// The same clock, to put it right.
+    /// The same clock, for correcting it.
     time: Arc<CorrectedClock>,
-    /// What others say when the machine's own is ahead.
+    /// The peers' time reports while the machine's clock is ahead.
     ahead: time::Ahead,
     entropy: Arc<dyn Entropy>,
     certificates: Arc<Certificates>,
     advertised: Vec<PeerAddress>,
-    /// What this site's name means now, if it has one.
+    /// The addresses that this site's name resolves to, if it has one.
     named: Mutex<Vec<PeerAddress>>,
     member: OnceLock<Arc<MeshMember>>,
     /// The source of the main listener's certificate, if it has TLS.
     https: OnceLock<Arc<dyn crate::https::CertificateSource>>,
-    /// Why it takes no part, though it should.
+    /// The reason that it has not joined the mesh, although it should.
     kept_out: Mutex<Option<String>>,
-    /// What the node does for others; it holds this site itself.
+    /// The handlers for peers. The reference is weak because they hold this site.
     exchanges: OnceLock<Weak<Exchanges>>,
     /// One change of invitations and grants at a time.
     turn: tokio::sync::Mutex<()>,
     /// One renewal of this site's own grant at a time.
     renewing: tokio::sync::Mutex<()>,
-    /// Held while a farewell is checked, which reads all records.
+    /// Held while a departure is checked, which reads all records.
     checking_farewell: tokio::sync::Mutex<()>,
-    /// Its own grant is to be looked at now.
+    /// Triggers an immediate check of its own grant.
     look: Notify,
-    /// Who showed secrets that were none.
+    /// The counts of invalid secrets, by address.
     tries: Mutex<Tries>,
     /// Whether it is about to leave.
     leaves: AtomicBool,
     catching_up: AtomicBool,
-    /// What other sites reported about their links.
+    /// Other sites' reports about their links.
     link_reports: links::LinkReports,
     /// The last count of open conflicts.
     conflict_count: tokio::sync::Mutex<Option<conflicts::CountedConflicts>>,
@@ -192,7 +192,7 @@ impl Site {
     pub fn new(parts: OpenSite) -> Arc<Self> {
         let OpenSite { store, records, papers, time, entropy, certificates, advertised } = parts;
         let clock = Arc::<CorrectedClock>::clone(&time);
-        // A box without a battery clock begins in 1970: the grants it lives by were written since.
+        // A machine without a battery-backed clock starts in 1970, before its grants were written.
         if let Some(moment) = store.meta().trust().passed(&store.meta().membership().grant) {
             // Their author may have followed a fast clock.
             time.has_passed(protocol::record::HybridTime::at(moment).due());
@@ -224,29 +224,29 @@ impl Site {
         })
     }
 
-    /// Says what the node does for others: once, before it takes part.
+    /// Sets the handlers for peers. Called once, before the node joins the mesh.
     pub fn does(&self, exchanges: &Arc<Exchanges>) {
         drop(self.exchanges.set(Arc::downgrade(exchanges)));
     }
 
-    /// What the node does for others.
+    /// The handlers for peers.
     pub(super) fn exchanges(&self) -> Option<Arc<Exchanges>> {
         self.exchanges.get()?.upgrade()
     }
 
-    /// The node takes part from now on.
+    /// Sets the running mesh member.
     pub fn takes_part(&self, member: Arc<MeshMember>) {
         drop(self.member.set(member));
         // A grant that was due at the start could not be renewed until now.
         self.look.notify_one();
     }
 
-    /// Notes why the node takes no part in its mesh, though it should; or that it does.
+    /// Records why the node is not in its mesh although it should be; `None` clears the reason.
     pub fn is_kept_out(&self, why: Option<String>) {
         *self.kept_out.lock().unwrap_or_else(PoisonError::into_inner) = why;
     }
 
-    /// Why the node takes no part in its mesh, though it should.
+    /// The reason that the node is not in its mesh although it should be.
     #[must_use]
     pub fn kept_out(&self) -> Option<String> {
         self.kept_out.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -268,7 +268,7 @@ impl Site {
         &self.records
     }
 
-    /// What this site shows clients, when the mesh's own CA vouches for it.
+    /// The certificates that this site presents to clients when it uses the mesh's own CA.
     #[must_use]
     pub const fn certificates(&self) -> &Arc<Certificates> {
         &self.certificates
@@ -279,25 +279,24 @@ impl Site {
         let _ = self.https.set(source);
     }
 
-    /// Its time.
     pub(super) const fn clock(&self) -> &Arc<dyn Clock> {
         &self.clock
     }
 
-    /// Whether this site's own grant lets it take others in.
+    /// Whether this site's own grant lets it admit other sites.
     #[must_use]
     pub fn may_issue(&self) -> bool {
         self.issues().is_ok()
     }
 
-    /// The grant this site issues others under.
+    /// Returns the grant under which this site issues grants.
     fn issues(&self) -> Result<RecordId, MeshError> {
         let own = self.is_authority()?;
         let is_suspended = self.records.trust().is_suspended(&self.store.meta().author());
         if is_suspended { Err(MeshError::Suspended) } else { Ok(own) }
     }
 
-    /// The same also while another authority suspends this one: it may still stop that one, and ask the root about it.
+    /// The same, even while another authority suspends this one: it may still suspend that one, and appeal to the root.
     fn is_authority(&self) -> Result<RecordId, MeshError> {
         let trust = self.records.trust();
         let own = self.store.meta().membership().grant;
@@ -308,7 +307,7 @@ impl Site {
         }
     }
 
-    /// What this site is called.
+    /// The name of this site.
     #[must_use]
     pub fn name(&self) -> String {
         let trust = self.records.trust();
@@ -321,7 +320,8 @@ impl Site {
         self.node_of(&self.records.trust(), site).ok()
     }
 
-    /// The node of a site, by its name or the beginning of its key. One that is in goes before those that were.
+    /// Returns the node of a site, by its name or a prefix of its key. Current members take precedence over former
+    /// ones.
     pub(crate) fn node_of(&self, trust: &MeshTrust, site: &str) -> Result<NodeKey, MeshError> {
         let is_key = |node: &NodeKey| site.len() >= MIN_KEY && node.to_string().starts_with(site);
         let named = names(trust).into_iter().filter(|(node, name)| name == site || is_key(node)).map(|(node, _)| node);
@@ -340,15 +340,16 @@ impl Site {
         self.named.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The name of this site means this now; nothing, when that can't be found out: then what it meant last counts.
+    /// Records the addresses that this site's name resolves to. If resolution failed, the list is empty and the
+    /// previous addresses stay.
     fn is_named(&self, at: Vec<PeerAddress>) {
         if !at.is_empty() {
             *self.named() = at;
         }
     }
 
-    /// What a grant says of projects: all sites read it, also those that are not for them. So one that is private is named by its
-    /// scope, which says nothing to others.
+    /// Replaces the names of private projects in a grant by their opaque scopes, because all sites read grants,
+    /// including sites without access to those projects.
     fn veiled(&self, over: &[RightExtent]) -> Vec<RightExtent> {
         let veil = |one: &RightExtent| match one {
             RightExtent::Projects(name) => self.records.private(name).map_or_else(|| one.clone(), RightExtent::Scope),
@@ -357,7 +358,7 @@ impl Site {
         over.iter().map(veil).collect()
     }
 
-    /// Writes a grant, and tells of it.
+    /// Writes a grant and its audit event.
     async fn write_grant(&self, grant: &Grant, operation: Operation) -> Result<RecordId, MeshError> {
         let request = if operation == Operation::Create { "join" } else { "renew" };
         let after = json!({ "node": grant.node.to_string(), "labels": grant.labels, "grant_ends": grant.not_after.0 });
@@ -366,7 +367,7 @@ impl Site {
         Ok(self.store.meta().testify(topic, Some(value), self.store.due(), self.own_act(request), Some(told)).await?)
     }
 
-    /// What is said of a node in the trust scope.
+    /// The topic about a node in the trust scope.
     fn topic(&self, kind: RecordKind, node: &NodeKey) -> Topic {
         Topic { scope: ScopeId::trust(self.records.trust().mesh()), kind, key: RecordKey::hash(&node.0) }
     }
@@ -381,12 +382,12 @@ impl Site {
         u64::from_le_bytes(bytes)
     }
 
-    /// Whether bytes of this digest are part of something in a scope here.
+    /// Whether content with this digest belongs to a scope here.
     pub async fn is_in(&self, scope: &ScopeId, digest: &protocol::Digest) -> Result<bool, MetaError> {
         self.store.meta().is_in_project(digest, scope).await
     }
 
-    /// Which of these are here whole.
+    /// For each digest, whether its content is stored here whole.
     pub async fn has(&self, scope: &ScopeId, digests: &[protocol::Digest]) -> Result<Vec<bool>, MetaError> {
         let mut had = Vec::with_capacity(digests.len());
         for digest in digests {
@@ -398,12 +399,12 @@ impl Site {
     }
 }
 
-/// What each node's site is called, by its newest grant.
+/// The site name of each node, by its newest grant.
 fn names(trust: &MeshTrust) -> BTreeMap<NodeKey, String> {
     trust.nodes().filter_map(|node| Some((node, newest(trust, &node)?.site.clone()))).collect()
 }
 
-/// The names of sites that are in. Those of others are free again: whatever takes a site's place is called as it was.
+/// The names of current members. Other names are free again, so that a replacement can take a site's name.
 fn taken(trust: &MeshTrust) -> BTreeSet<String> {
     names(trust).into_iter().filter(|(node, _)| trust.lasting(node).is_some()).map(|(_, name)| name).collect()
 }

@@ -1,7 +1,7 @@
-//! How often addresses showed secrets that were none. Pure; owned by the site, and forgotten with the process.
+//! Counts of invalid invitation secrets for each address. Pure; owned by the site, in memory only.
 //!
-//! A secret is 32 random bytes, so nobody finds one by trying; the limit only saves work. An address is slowed and not
-//! shut out, because a machine with an expired invitation may share it with machines that have good ones.
+//! A secret is 32 random bytes, so it can't be guessed; the limit only saves work. An address is throttled, not
+//! blocked, because a machine with an expired invitation may share it with machines that have valid ones.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -9,24 +9,24 @@ use std::time::Duration;
 
 use protocol::Timestamp;
 
-/// Wrong secrets from an address before it is slowed.
+/// The invalid secrets from an address before it is throttled.
 const MOST: u32 = 10;
 
-/// How long.
+/// The duration of the throttling.
 const SLOWED: Duration = Duration::from_secs(60 * 60);
 
-/// The time between two attempts of a slowed address, and the longest wait of one.
+/// The time between two attempts of a throttled address, and the longest wait of one.
 const APART: Duration = Duration::from_millis(250);
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
-/// Most addresses remembered; the one that failed longest ago makes room.
+/// The most addresses tracked. The one whose last failure is oldest is evicted.
 const ADDRESSES: usize = 1024;
 
 /// By address: its wrong secrets, the time of the last, and the monotonic time of its next turn.
 #[derive(Debug, Default)]
 pub(super) struct Tries(BTreeMap<IpAddr, (u32, Timestamp, Duration)>);
 
-/// Who has an IPv6 address has all of its network.
+/// The holder of an IPv6 address controls its whole network.
 fn network(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,
@@ -35,7 +35,7 @@ fn network(address: IpAddr) -> IpAddr {
 }
 
 impl Tries {
-    /// How long an attempt from this address waits; `None`: too many wait already.
+    /// Returns the delay for an attempt from this address; `None` if too many wait already.
     pub(super) fn turn(&mut self, from: Option<IpAddr>, now: Timestamp, monotonic: Duration) -> Option<Duration> {
         match from.and_then(|from| self.0.get_mut(&network(from))) {
             Some((count, last, next)) if *count >= MOST && now.since(*last) < SLOWED => {
@@ -47,7 +47,7 @@ impl Tries {
         }
     }
 
-    /// An address showed a secret that is none.
+    /// Records an invalid secret from an address.
     pub(super) fn failed(&mut self, from: Option<IpAddr>, now: Timestamp) {
         let Some(from) = from.map(network) else { return };
         if self.0.len() >= ADDRESSES && !self.0.contains_key(&from) {
@@ -66,7 +66,7 @@ impl Tries {
 mod tests {
     use super::*;
 
-    /// Whether the second of two attempts waits. Both must be heard.
+    /// Whether the second of two attempts waits. Both must be served.
     fn is_slowed(tries: &mut Tries, from: Option<IpAddr>, now: Timestamp) -> bool {
         let [_, second] = [(); 2].map(|()| tries.turn(from, now, Duration::ZERO).unwrap());
         !second.is_zero()

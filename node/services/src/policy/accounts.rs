@@ -1,4 +1,4 @@
-//! Permits over accounts: of people and of programs. What the gate decides about those who decide about others.
+//! Permits for managing the accounts of users and robots.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ const UPDATE_USER: Permission = Permission::new(Resource::User, Verb::Update);
 const DELETE_USER: Permission = Permission::new(Resource::User, Verb::Delete);
 
 impl Gate {
-    /// A permit to make accounts of people: for those with the permission, and for anyone who did not log in where people
-    /// may register themselves.
+    /// Issues a permit to create users: to holders of the permission, and to anonymous callers if self-registration is
+    /// on.
     pub fn permit_create_user(&self, principal: &Principal) -> Result<CreateUser, AccessDenial> {
         let registers = || self.directory.read(|book| book.configured_flag("self_registration").unwrap_or_default());
         let may = match principal.kind() {
@@ -30,12 +30,12 @@ impl Gate {
         Err(denied(principal))
     }
 
-    /// A permit for something with the account `user`: its owner has it, administrators have it, and whoever holds
-    /// `permission` over the system has it for those who are no administrators. Without a `permission`, for what would
-    /// make its holder that person, only the first two have it.
+    /// Issues a permit for the account `user`: to its owner, to administrators, and, unless the account is an
+    /// administrator's, to holders of the system-wide `permission`. Actions that would let the holder become that user
+    /// pass no `permission`, so only the first two get it.
     ///
     /// # Errors
-    /// [`AccessDenial`], the same whether the account is there or not.
+    /// [`AccessDenial`], the same whether the account exists or not.
     pub fn permit_person(
         &self,
         principal: &Principal,
@@ -47,12 +47,12 @@ impl Gate {
         }
         let own = principal.kind() == PrincipalKind::User(user);
         let holds = || permission.is_some_and(|permission| self.may(principal, permission, AccessTarget::System));
-        // Else a program that looks after accounts could take an administrator's, or enable one again.
+        // Otherwise a robot that manages accounts could take over an administrator's, or enable one again.
         let account = self.directory.read(|book| book.user_by_id(user).cloned());
         let outside = account.as_ref().and_then(|account| account.is.outside.as_ref());
         let is_above =
             account.as_ref().is_some_and(|it| it.is.administrator) || outside.is_some_and(|it| it.administrator);
-        // A source's person gets a new account at the next log-in, so deleting theirs lifts what was set against it.
+        // A source's user gets a new account at the next log-in, so deleting theirs lifts its restrictions.
         let renewed = account.as_ref().filter(|_| permission == Some(DELETE_USER) && outside.is_some());
         let is_above = is_above || renewed.is_some_and(|it| self.directory.read(|book| book.login_at(it).is_some()));
         let enables = renewed.is_some_and(|it| it.is.disabled);
@@ -63,7 +63,7 @@ impl Gate {
         Err(AccessDenial::Forbidden)
     }
 
-    /// A permit for something with the robots of a project, or of the system.
+    /// Issues a permit for an action on the robots of a project, or of the system.
     ///
     /// # Errors
     /// As [`Gate::permit_project`], [`Gate::permit_system`].
@@ -80,7 +80,7 @@ impl Gate {
         )
     }
 
-    /// A robot, with a permit to do something with it.
+    /// Returns a robot, with a permit for an action on it.
     ///
     /// # Errors
     /// [`AccessDenial::Absent`] when there is no such robot or the caller may not see it; else as
@@ -121,7 +121,7 @@ impl Gate {
         }
     }
 
-    /// Whether the account may make robots of the system, and of any project.
+    /// Whether the account may create robots of the system, and of any project.
     #[must_use]
     pub fn makes_robots(&self, principal: &Principal) -> (bool, bool) {
         const CREATE: Permission = Permission::new(Resource::Robot, Verb::Create);

@@ -1,4 +1,4 @@
-//! The one place where rights are decided: [`super::rights`] says who may, a gate makes the permit.
+//! The single point of authorization: [`super::rights`] evaluates the rules, and the authorizer issues the permit.
 
 use std::sync::Arc;
 
@@ -10,24 +10,24 @@ use super::{AdminPermit, CatalogPermit, CreateProject, Permit, ProjectPermit, Re
 use crate::auth::{Actor, Principal, PrincipalKind, RepositoryAction, TokenScope};
 use crate::directory::{Directory, DirectorySnapshot, ProjectEntry};
 
-/// Why there is no permit.
+/// The reason that a permit was denied.
 ///
-/// On the way of registry clients it does not say whether something exists: to one who may not read, absent and forbidden
-/// are the same. On the way of administration [`AccessDenial::Absent`] is said of both.
+/// For registry clients it does not reveal whether something exists: without read access, absent and forbidden look the
+/// same. The administration API returns [`AccessDenial::Absent`] for both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessDenial {
-    /// Another credential may help: nothing was shown, or a token without this scope.
+    /// Another credential may help: none was presented, or a token without this scope.
     #[error("log in with an account that may do this")]
     Challenge,
-    /// The account shown may not, and may know that.
+    /// The account lacks the right, and may know that.
     #[error("this account may not do this")]
     Forbidden,
-    /// It is not there, or this account may not know of it.
+    /// It does not exist, or this account may not know of it.
     #[error("there is no such project, or this account may not see it")]
     Absent,
 }
 
-/// Most scopes one token carries; what is asked beyond is not granted.
+/// The most scopes in one token. Further requested ones are not granted.
 pub const MAX_SCOPES: usize = 64;
 
 /// The permission that an action of a registry client stands for.
@@ -49,14 +49,14 @@ fn ignores_pulls(book: &DirectorySnapshot, account: PrincipalKind) -> bool {
     }
 }
 
-/// Decides who may do what.
+/// The authorizer, which issues permits.
 #[derive(Clone, Debug)]
 pub struct Gate {
     pub(super) directory: Arc<Directory>,
 }
 
 impl Gate {
-    /// A gate by the book of `directory`.
+    /// Creates an authorizer over the snapshot of `directory`.
     #[must_use]
     pub const fn new(directory: Arc<Directory>) -> Self {
         Self { directory }
@@ -89,8 +89,8 @@ impl Gate {
         Err(denied(principal))
     }
 
-    /// The permit of a replication rule, whose author had rights in all projects. Its holder is nobody, so no gate makes
-    /// the exceptions for it that pushers and scanners get. `project`: the one that the rule began with.
+    /// Issues the permit of a replication rule, whose author had rights in all projects. It has no holder, so it gets
+    /// none of the gate exemptions of pushers and scanners. `project` is the one that the rule began with.
     pub(crate) fn permit_of_rule<R: RepositoryRight>(
         &self,
         actor: Actor,
@@ -114,8 +114,8 @@ impl Gate {
         }
     }
 
-    /// Whether the account behind `principal` has the right, within the limits of its access key, whatever token was
-    /// shown. The token service asks this, so that a token never holds a right its bearer had not.
+    /// Whether the account behind `principal` has the right, within the limits of its access key, regardless of the
+    /// token presented. The token service checks this, so that a token never holds a right that its bearer lacked.
     #[must_use]
     pub fn allows(&self, principal: &Principal, action: RepositoryAction, repository: &RepositoryName) -> bool {
         let is_others = || self.directory.read(|book| book.stands_for_others(&repository.project()));
@@ -125,28 +125,29 @@ impl Gate {
             && self.may(principal, permission_of(action), AccessTarget::Repository(repository))
     }
 
-    /// Whether the account behind `principal` has a permission, whatever credential was shown.
+    /// Whether the account behind `principal` has a permission, regardless of the credential presented.
     #[must_use]
     pub fn may(&self, principal: &Principal, permission: Permission, on: AccessTarget<'_>) -> bool {
         self.directory.read(|book| rights::because_of_any_name(book, principal.kind(), permission, on).is_some())
     }
 
-    /// What the account may see. A token of registry clients says nothing about that: it sees what anyone does.
+    /// Returns the caller's visibility. A registry token sees only what an anonymous client does.
     #[must_use]
     pub fn sight(&self, principal: &Principal) -> Sight {
         let all = principal.scope_allows_administration();
         Sight::of(if all { principal.kind() } else { PrincipalKind::Anonymous })
     }
 
-    /// Whether the account behind `principal` administers the system, and shows a credential that says all it may.
+    /// Whether the account behind `principal` administers the system, and presents a credential that allows
+    /// administration.
     #[must_use]
     pub fn is_administrator(&self, principal: &Principal) -> bool {
         principal.scope_allows_administration()
             && self.directory.read(|book| rights::is_administrator(book, principal.kind()))
     }
 
-    /// What of `asked` the account behind `principal` has a right to: the scopes of its token. Every repository asked
-    /// for is named, also with no action.
+    /// Returns the scopes for a token: the parts of `asked` that the account behind `principal` has a right to. Every
+    /// requested repository is listed, even with no action.
     #[must_use]
     pub fn grant(&self, principal: &Principal, asked: &[TokenScope]) -> Vec<TokenScope> {
         let mut granted = Vec::new();
@@ -155,7 +156,7 @@ impl Gate {
                 TokenScope::Catalog => granted.extend(self.permit_catalog(principal).ok().map(|_| TokenScope::Catalog)),
                 TokenScope::Repository { name, actions } => {
                     let allowed = actions.iter().copied().filter(|action| self.allows(principal, *action, name));
-                    // Also with no action left: the token then says that this was asked for and refused.
+                    // Even with no action left: the token then shows that this was requested and refused.
                     granted.push(TokenScope::Repository { name: name.clone(), actions: allowed.collect() });
                 }
             }
@@ -191,7 +192,8 @@ impl Gate {
         Err(denied(principal))
     }
 
-    /// A permit to make projects: for administrators, robots with the permission, and people where all may.
+    /// Issues a permit to create projects: to administrators, to robots with the permission, and to users if everyone
+    /// may.
     pub fn permit_create_project(&self, principal: &Principal) -> Result<CreateProject, AccessDenial> {
         const CREATE: Permission = Permission::new(Resource::Project, Verb::Create);
         let everyone = || {
@@ -215,7 +217,7 @@ impl Gate {
         Err(denied(principal))
     }
 
-    /// A permit for something with the whole system.
+    /// Issues a permit for a system-wide permission.
     ///
     /// # Errors
     /// [`AccessDenial`] for those who lack it, and for tokens of registry clients.
@@ -265,7 +267,8 @@ impl Gate {
         })
     }
 
-    /// As [`Gate::permit_project`], for something in one of its repositories: also for those who may do it there alone.
+    /// As [`Gate::permit_project`], for an action in one of its repositories. Callers whose right covers only that
+    /// repository get it too.
     ///
     /// # Errors
     /// As [`Gate::permit_project`].

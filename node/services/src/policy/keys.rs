@@ -17,13 +17,14 @@ pub struct KeyPermit {
 }
 
 impl KeyPermit {
-    /// Who holds it.
+    /// The holder.
     #[must_use]
     pub const fn actor(&self) -> &Actor {
         &self.actor
     }
 
-    /// The id of the account, unless its log-ins were ended since: a key must not outlive the password that asked for it.
+    /// The id of the account, unless its log-ins were ended since: a key must not outlive the password used to request
+    /// it.
     pub(crate) fn owner(&self, book: &DirectorySnapshot) -> Result<u32, DirectoryError> {
         let user = book.user_by_id(self.user).filter(|user| user.stamp() == self.stamp);
         user.map(|user| user.is.id)
@@ -32,11 +33,12 @@ impl KeyPermit {
 }
 
 impl Gate {
-    /// A permit to create keys for the account `user`. Only its owner has it, and not by a key that they created: else a
-    /// key could renew itself. Another site's word does not say what was shown there, so it is not enough either.
+    /// Issues a permit to create keys for the account `user`. Only its owner gets it, and not with a key that they
+    /// created: otherwise a key could renew itself. Another site's assertion does not say which credential was
+    /// presented there, so it is not enough either.
     ///
     /// # Errors
-    /// [`AccessDenial`], the same whether the account is there or not.
+    /// [`AccessDenial`], the same whether the account exists or not.
     pub fn permit_keys(&self, principal: &Principal, user: u32) -> Result<KeyPermit, AccessDenial> {
         if principal.is_anonymous() || !principal.scope_allows_administration() {
             return Err(AccessDenial::Challenge);

@@ -1,7 +1,7 @@
-//! From a [`Principal`] and an intent to a [`Permit`].
+//! Authorization: turns a [`Principal`] and a requested action into a [`Permit`].
 //!
-//! A permit is the proof that someone was allowed something; [`crate::registry`] takes nothing else, and nothing but
-//! [`Gate`] makes one. Which right it proves is in its type, so a handler can't use a permit to pull for a push.
+//! A permit proves that an action was allowed. [`crate::registry`] accepts nothing else, and only [`Gate`] creates one.
+//! The right that it proves is in its type, so a handler can't use a pull permit for a push.
 
 mod accounts;
 mod gate;
@@ -124,7 +124,7 @@ impl<R: RepositoryRight> Permit<R> {
         self.holder
     }
 
-    /// The account whose exemptions from gates it has. A key that can't push has none of its person's.
+    /// The account whose exemptions from gates it has. A key that can't push has none of its user's.
     pub(crate) const fn exempt_as(&self) -> PrincipalKind {
         if self.is_of_pull_key { PrincipalKind::Anonymous } else { self.holder }
     }
@@ -141,18 +141,18 @@ impl<R: RepositoryRight> Permit<R> {
         &self.repository
     }
 
-    /// Who holds it.
+    /// The holder.
     #[must_use]
     pub const fn actor(&self) -> &Actor {
         &self.actor
     }
 }
 
-/// Permits that say who holds them.
+/// Implements the getter for a permit's holder.
 macro_rules! held {
     ($($permit:ident)+) => {
         $(impl $permit {
-            /// Who holds it.
+            /// The holder.
             #[must_use]
             pub const fn actor(&self) -> &Actor {
                 &self.actor
@@ -170,7 +170,7 @@ pub struct CatalogPermit {
 }
 
 impl CatalogPermit {
-    /// What its holder may see.
+    /// The holder's visibility.
     #[must_use]
     pub const fn sight(&self) -> &Sight {
         &self.sight
@@ -185,14 +185,14 @@ pub struct AdminPermit {
 }
 
 impl AdminPermit {
-    /// Whether what it proves is so by another book.
+    /// Whether the permit is still valid in another snapshot.
     #[must_use]
     pub fn holds_in(&self, book: &DirectorySnapshot) -> bool {
         rights::is_administrator(book, self.holder)
     }
 }
 
-/// Proof that someone may make projects.
+/// Proof that someone may create projects.
 #[derive(Debug)]
 pub struct CreateProject {
     actor: Actor,
@@ -207,7 +207,7 @@ impl CreateProject {
         self.is_robot
     }
 
-    /// The person who will own what is made; `None`: a program makes it.
+    /// The user who will own the new project; `None` if a program creates it.
     #[must_use]
     pub const fn owner(&self) -> Option<u32> {
         self.owner
@@ -236,14 +236,14 @@ impl SystemPermit {
         self.holder
     }
 
-    /// Which permission.
+    /// The permission that it proves.
     #[must_use]
     pub const fn permission(&self) -> Permission {
         self.permission
     }
 }
 
-/// Proof that someone holds a permission in a project that is there.
+/// Proof that someone holds a permission in an existing project.
 #[derive(Debug)]
 pub struct ProjectPermit {
     actor: Actor,
@@ -260,13 +260,13 @@ impl ProjectPermit {
         self.holder
     }
 
-    /// Which permission.
+    /// The permission that it proves.
     #[must_use]
     pub const fn permission(&self) -> Permission {
         self.permission
     }
 
-    /// Whether it proves just this, for this repository of the project.
+    /// Whether it proves exactly this permission for this repository of the project.
     #[must_use]
     pub fn covers(&self, permission: Permission, repository: &RepositoryName) -> bool {
         self.permission == permission
@@ -274,15 +274,15 @@ impl ProjectPermit {
             && self.within.as_ref().is_none_or(|within| within == repository)
     }
 
-    /// Whether what it proves is so by another book: the project is still there, which one made later under its name is
-    /// not, and the holder may still do this in it.
+    /// Whether the permit is still valid in another snapshot: the project still exists (a later one with its name does
+    /// not count), and the holder still has the permission in it.
     #[must_use]
     pub fn holds_in(&self, book: &DirectorySnapshot) -> bool {
         let on = self.within.as_ref().map_or(AccessTarget::Project(&self.project.name), AccessTarget::Repository);
         self.is_of_open(book) && rights::allows(book, self.holder, self.permission, on)
     }
 
-    /// Whether its project is still there.
+    /// Whether its project still exists.
     #[must_use]
     pub fn is_of_open(&self, book: &DirectorySnapshot) -> bool {
         book.project_of(&self.project.scope).is_some()
@@ -301,13 +301,13 @@ impl ProjectPermit {
     }
 }
 
-/// Proof that someone may make accounts of people, none of them an administrator's.
+/// Proof that someone may create users who are not administrators.
 #[derive(Debug)]
 pub struct CreateUser {
     actor: Actor,
 }
 
-/// Proof that someone may do something with one person's account: it is their own, or theirs to administer.
+/// Proof that someone may act on one user's account: it is their own, or theirs to administer.
 #[derive(Debug)]
 pub struct PersonPermit {
     actor: Actor,
@@ -344,7 +344,7 @@ pub struct RobotPermit {
 }
 
 impl RobotPermit {
-    /// What kind of being holds it: what it gives to robots must be its own.
+    /// The account that holds it, which may grant robots only its own rights.
     #[must_use]
     pub const fn holder(&self) -> PrincipalKind {
         self.holder

@@ -1,11 +1,11 @@
-//! What may be done with what, in the words of Harbor's robot permissions, and what the built-in roles are made of.
+//! Resources and actions, in the terms of Harbor's robot permissions. The built-in roles consist of them.
 //!
-//! Everything here is constant: roles of an installation's own are data of the directory and are made of the same
-//! [`Permission`]s. Nothing here decides; [`super::Gate`] does.
+//! Everything here is constant: custom roles are data of the directory and consist of the same [`Permission`]s.
+//! Decisions are made by [`super::Gate`].
 
 use std::fmt;
 
-/// An enum whose variants are words.
+/// Defines an enum whose variants have string names.
 macro_rules! words {
     ($(#[$doc:meta])* $name:ident { $($variant:ident = $word:literal,)+ }) => {
         $(#[$doc])*
@@ -15,10 +15,10 @@ macro_rules! words {
         }
 
         impl $name {
-            /// All there are, in their order.
+            /// All variants, in order.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)+];
 
-            /// The word.
+            /// The variant's name.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self {
@@ -26,7 +26,7 @@ macro_rules! words {
                 }
             }
 
-            /// Reads the word; `None` for any other.
+            /// Parses a name; `None` if it is unknown.
             #[must_use]
             pub fn from_word(word: &str) -> Option<Self> {
                 match word {
@@ -45,7 +45,7 @@ macro_rules! words {
 }
 
 words! {
-    /// What something is done with. [`Resource::Project`] in a project is the project itself.
+    /// The object of a permission. [`Resource::Project`] in a project is the project itself.
     Resource {
         Accessory = "accessory",
         Artifact = "artifact",
@@ -89,7 +89,7 @@ words! {
 }
 
 words! {
-    /// What is done.
+    /// The action of a permission.
     Verb {
         Create = "create",
         Read = "read",
@@ -104,23 +104,23 @@ words! {
     }
 }
 
-/// The right to do one thing with one kind of thing, in a project or in the whole system.
+/// The right to one action on one kind of resource, in a project or in the whole system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Permission {
-    /// With what.
+    /// The resource.
     pub resource: Resource,
-    /// What.
+    /// The action.
     pub action: Verb,
 }
 
 impl Permission {
-    /// A pair.
+    /// Creates a permission.
     #[must_use]
     pub const fn new(resource: Resource, action: Verb) -> Self {
         Self { resource, action }
     }
 
-    /// Reads both words; `None` when either is none of ours.
+    /// Parses both names; `None` if either is unknown.
     #[must_use]
     pub fn from_words(resource: &str, action: &str) -> Option<Self> {
         Some(Self::new(Resource::from_word(resource)?, Verb::from_word(action)?))

@@ -1,8 +1,8 @@
-//! Who may do what: decided on the book alone.
+//! The access rules, evaluated on the snapshot alone.
 //!
-//! What an account may do is what one of its memberships allows, or what everyone may do in a public project. A
-//! membership allows what **each** of its roles does; one that is limited to some repositories says nothing of the
-//! project itself. A robot may do what its permissions say, one of a project nowhere else.
+//! An account may do what one of its memberships allows, or what everyone may do in a public project. A membership
+//! allows what **each** of its roles does; one that is limited to some repositories does not apply to the project
+//! itself. A robot has its listed permissions, and a project's robot has none outside it.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::roles::{PROJECT_ADMIN, PROJECT_VOCABULARY, PUBLIC_PROJECT, role_name,
 use crate::auth::PrincipalKind;
 use crate::directory::{DirectorySnapshot, ProjectEntry, RobotEntry};
 
-/// What someone wants to do something with.
+/// The target of an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccessTarget<'a> {
     /// The whole system.
@@ -36,7 +36,7 @@ impl AccessTarget<'_> {
     }
 }
 
-/// Why something may be done.
+/// The reason that an action is allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Because {
     /// The machine's own operator.
@@ -62,7 +62,7 @@ pub fn robot_permission(namespace: &str, permission: Permission) -> String {
     format!("{namespace} {permission}")
 }
 
-/// Why `who` may do this; `None`: they may not.
+/// Returns the reason that `who` may do this; `None` if they may not.
 #[must_use]
 pub fn because(
     book: &DirectorySnapshot,
@@ -96,7 +96,7 @@ pub fn because_of_any_name(
     })
 }
 
-/// Why `who` may do this by a right of their own, which everyone's is not.
+/// Returns the reason that `who` may do this by a right of their own, ignoring public access.
 #[must_use]
 pub fn own(
     book: &DirectorySnapshot,
@@ -119,7 +119,7 @@ pub fn own(
     }
 }
 
-/// Whether there is no such account, or it is shut out.
+/// Whether the account is missing or locked out.
 fn is_shut_out(book: &DirectorySnapshot, who: PrincipalKind) -> bool {
     match who {
         PrincipalKind::User(id) => book.user_by_id(id).is_none_or(|user| book.is_shut_out(&user.is)),
@@ -128,8 +128,8 @@ fn is_shut_out(book: &DirectorySnapshot, who: PrincipalKind) -> bool {
     }
 }
 
-/// Whether `who` may give a robot a permission over a namespace of its record: one may give what one has oneself, and
-/// what everyone may do in a public project is nobody's to give.
+/// Whether `who` may grant a robot a permission over a namespace of its record. Callers may grant only their own
+/// rights, which excludes public access.
 #[must_use]
 pub fn may_hand_on(book: &DirectorySnapshot, who: PrincipalKind, permission: Permission, namespace: &str) -> bool {
     const READ_METADATA: Permission = Permission::new(Resource::Metadata, super::Verb::Read);
@@ -149,7 +149,7 @@ pub fn may_hand_on(book: &DirectorySnapshot, who: PrincipalKind, permission: Per
     }
     let Ok(project) = namespace.parse::<ProjectName>() else { return false };
     let has = |permission| own(book, who, permission, AccessTarget::Project(&project)).is_some();
-    // No role has a word for listing what it may read one by one.
+    // Roles have no list permission for metadata that they may read item by item.
     has(permission) || (permission == LIST_METADATA && matches!(who, PrincipalKind::User(_)) && has(READ_METADATA))
 }
 
@@ -185,7 +185,7 @@ fn by_membership(
     const SEE: Permission = Permission::new(Resource::Project, super::Verb::Read);
     let gives =
         |(key, member): &(&MemberKey, &Arc<Member>)| covers(key, permission, on) && permits(book, member, permission);
-    // One request may ask for every permission in a project, and a person may have thousands of grants there.
+    // One request may ask for every permission in a project, and a user may have thousands of grants there.
     let (key, _) = if matches!(on, AccessTarget::Project(_)) && permission != SEE {
         book.whole_memberships(&project.scope, user).find(gives)?
     } else {
@@ -194,18 +194,18 @@ fn by_membership(
     Some(Because::Member(key.clone()))
 }
 
-/// Whether a membership speaks of what is asked about.
+/// Whether a membership applies to this permission and target.
 pub(super) fn covers(key: &MemberKey, permission: Permission, on: AccessTarget<'_>) -> bool {
     let Some(pattern) = &key.repositories else { return true };
     match on {
         AccessTarget::System => false,
-        // Who may do something in part of a project may know of it, and of nothing else in it.
+        // A member of part of a project may know that it exists, and nothing else about it.
         AccessTarget::Project(_) => permission == Permission::new(Resource::Project, super::Verb::Read),
         AccessTarget::Repository(name) => is_of_content(permission) && matches(pattern, name.path()),
     }
 }
 
-/// Whether a permission is about what stands in a repository.
+/// Whether a permission concerns the content of a repository.
 pub(super) const fn is_of_content(permission: Permission) -> bool {
     matches!(
         permission.resource,
@@ -225,7 +225,7 @@ pub(super) fn permits(book: &DirectorySnapshot, member: &Member, permission: Per
     !member.roles.is_empty() && member.roles.iter().all(|role| role_allows(book, *role, permission))
 }
 
-/// Whether a role, built in or named by someone, allows it.
+/// Whether a built-in or custom role allows it.
 #[must_use]
 pub fn role_allows(book: &DirectorySnapshot, role: u32, permission: Permission) -> bool {
     if role_name(role).is_some() {
@@ -234,20 +234,20 @@ pub fn role_allows(book: &DirectorySnapshot, role: u32, permission: Permission) 
     book.role_by_id(role).is_some_and(|custom| custom.is.permissions.contains(&permission.to_string()))
 }
 
-/// Whether `who` may give someone this role in a project: who administers it may give any, others what they may do
-/// themselves. What no robot can hold is asked of a robot by what stands beside it (`has_in_kind`).
+/// Whether `who` may assign this role in a project. Its administrators may assign any role, others only rights that
+/// they hold. For permissions that no robot can hold, a robot needs the closest equivalent (`has_in_kind`).
 #[must_use]
 pub fn may_appoint(book: &DirectorySnapshot, who: PrincipalKind, role: u32, project: &ProjectName) -> bool {
-    // Not what everybody may do in a public project: the role stays when the project becomes private.
+    // Public access does not count: the role stays when the project becomes private.
     let holds = |permission| own(book, who, permission, AccessTarget::Project(project)).is_some();
     has_all_of(book, role, |permission| {
         holds(permission) || (matches!(who, PrincipalKind::Robot(_)) && has_in_kind(permission, &holds))
     })
 }
 
-/// Whether a robot may do what comes closest to a permission that no robot can hold. To look at something is no more than
-/// it takes to belong to a project; a push makes repositories; the configuration is the project itself; and beyond that it
-/// takes all that robots can do with the same things.
+/// Whether a robot holds the closest equivalent of a permission that no robot can hold. Reading takes no more than
+/// membership of the project; a push creates repositories; the configuration equals the project itself; anything else
+/// takes all robot permissions on the same resource.
 fn has_in_kind(permission: Permission, holds: &impl Fn(Permission) -> bool) -> bool {
     use super::Verb;
     if PROJECT_VOCABULARY.contains(&permission) {
@@ -266,8 +266,8 @@ fn has_in_kind(permission: Permission, holds: &impl Fn(Permission) -> bool) -> b
     beside.peek().is_some() && beside.all(|known| holds(*known))
 }
 
-/// Whether `who` may have people join a group: as they may add each of them to every project in which the group has a role,
-/// with that role.
+/// Whether `who` may add users to a group. They must be able to add them to every project in which the group has a
+/// role, with that role.
 #[must_use]
 pub fn may_fill(book: &DirectorySnapshot, who: PrincipalKind, group: u32) -> bool {
     const ADD: Permission = Permission::new(Resource::Member, super::Verb::Create);
@@ -286,7 +286,7 @@ pub fn may_fill(book: &DirectorySnapshot, who: PrincipalKind, group: u32) -> boo
         })
 }
 
-/// Whether `who` may know that a project is there: they may see it, or do anything at all in it.
+/// Whether `who` may know that a project exists: they may see it, or have any right in it.
 #[must_use]
 pub fn knows_of(book: &DirectorySnapshot, who: PrincipalKind, project: &ProjectEntry) -> bool {
     let see = Permission::new(Resource::Project, super::Verb::Read);
@@ -298,7 +298,7 @@ pub fn knows_of(book: &DirectorySnapshot, who: PrincipalKind, project: &ProjectE
     allows(book, who, see, AccessTarget::Project(&project.name)) || (!is_shut_out(book, who) && has_any())
 }
 
-/// Whether a robot is of a project, or was given something there.
+/// Whether a robot belongs to a project, or has a permission there.
 #[must_use]
 pub fn is_given_in(book: &DirectorySnapshot, robot: &RobotEntry, project: &ProjectName) -> bool {
     match robot.scope {
@@ -310,8 +310,8 @@ pub fn is_given_in(book: &DirectorySnapshot, robot: &RobotEntry, project: &Proje
     }
 }
 
-/// Whether `who` may change or take what someone has by this role in a project: as [`may_appoint`], but what no robot can
-/// hold is not asked of a robot.
+/// Whether `who` may change or remove this role of a member in a project. As [`may_appoint`], but a robot does not need
+/// the permissions that no robot can hold.
 #[must_use]
 pub fn may_unseat(book: &DirectorySnapshot, who: PrincipalKind, role: u32, project: &ProjectName) -> bool {
     let is_beyond = |permission| matches!(who, PrincipalKind::Robot(_)) && !PROJECT_VOCABULARY.contains(&permission);
@@ -320,7 +320,7 @@ pub fn may_unseat(book: &DirectorySnapshot, who: PrincipalKind, role: u32, proje
     })
 }
 
-/// Whether someone has all that a role has, or all that who administers a project has.
+/// Whether `may` accepts all permissions of a role, or all those of a project administrator.
 fn has_all_of(book: &DirectorySnapshot, role: u32, may: impl Fn(Permission) -> bool) -> bool {
     if role_permissions(PROJECT_ADMIN).iter().all(|permission| may(*permission)) {
         return true;
@@ -340,7 +340,7 @@ fn by_robot(
     on: AccessTarget<'_>,
 ) -> Option<Because> {
     let project = on.project();
-    // A project's robot is nobody elsewhere, whatever its record says.
+    // A project's robot has no rights elsewhere, whatever its record says.
     if let Some(scope) = robot.scope {
         let own = book.project_of(&scope)?;
         if project.as_ref() != Some(&own.name) {

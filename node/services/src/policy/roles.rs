@@ -1,5 +1,5 @@
-//! Constant tables over [`Permission`]: what a robot can be given, what each built-in role holds, and what a public
-//! project shows to everyone. As Harbor's, pair by pair.
+//! Constant tables of [`Permission`]s: those that robots can be given, those of each built-in role, and those of
+//! everyone in a public project. They match Harbor's pair by pair.
 
 use super::permission::{Permission, Resource, Verb};
 
@@ -9,18 +9,18 @@ macro_rules! pairs {
     };
 }
 
-/// Number of a role every installation has.
+/// The id of the built-in project administrator role.
 pub const PROJECT_ADMIN: u32 = 1;
-/// Number of a role every installation has.
+/// The id of the built-in developer role.
 pub const DEVELOPER: u32 = 2;
-/// Number of a role every installation has.
+/// The id of the built-in guest role.
 pub const GUEST: u32 = 3;
-/// Number of a role every installation has.
+/// The id of the built-in maintainer role.
 pub const MAINTAINER: u32 = 4;
-/// Number of a role every installation has.
+/// The id of the built-in limited guest role.
 pub const LIMITED_GUEST: u32 = 5;
 
-/// The built-in roles, by falling power.
+/// The built-in roles, most privileged first.
 pub const ROLES: [u32; 5] = [PROJECT_ADMIN, MAINTAINER, DEVELOPER, GUEST, LIMITED_GUEST];
 
 /// The name of a built-in role; `None` for any other number.
@@ -36,7 +36,7 @@ pub const fn role_name(role_id: u32) -> Option<&'static str> {
     }
 }
 
-/// What a built-in role may do in its project; nothing for any other number.
+/// The permissions of a built-in role in its project; empty for any other id.
 #[must_use]
 pub const fn role_permissions(role_id: u32) -> &'static [Permission] {
     match role_id {
@@ -49,7 +49,7 @@ pub const fn role_permissions(role_id: u32) -> &'static [Permission] {
     }
 }
 
-/// What everyone, logged in or not, may do in a public project.
+/// The permissions of everyone, logged in or not, in a public project.
 pub const PUBLIC_PROJECT: &[Permission] = pairs! {
     Project: Read;
     Label: Read List;
@@ -161,7 +161,7 @@ const OF_LIMITED_GUEST: &[Permission] = pairs! {
     Scanner: Read;
 };
 
-/// What a robot can be given over the system.
+/// The system-wide permissions that a robot can be given.
 pub const SYSTEM_VOCABULARY: &[Permission] = pairs! {
     AuditLog: List;
     PreheatInstance: Read Create Delete List Update;
@@ -186,7 +186,7 @@ pub const SYSTEM_VOCABULARY: &[Permission] = pairs! {
     UserGroup: Create Read Update List Delete;
 };
 
-/// What a robot can be given in a project.
+/// The project permissions that a robot can be given.
 pub const PROJECT_VOCABULARY: &[Permission] = pairs! {
     Log: List;
     Project: Read Delete Update;

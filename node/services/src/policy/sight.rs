@@ -1,9 +1,9 @@
-//! What someone may see. Whatever lists, counts, searches, sorts or names things takes a [`Sight`] and asks it; nothing but
-//! the gate and a permit makes one.
+//! A caller's visibility. All code that lists, counts, searches, sorts or names items checks a [`Sight`], which only
+//! the authorizer or a permit creates.
 //!
-//! Of many repositories that is decided once for a whole list, not for each of its rows: [`VisibleRepositories`] holds
-//! what was decided, for as long as the list takes to make. One who sees nothing is a case of its own there, which no
-//! list can take for one whom nothing is kept from.
+//! Repository visibility is computed once for a whole list, not for each row: [`VisibleRepositories`] holds the result
+//! while the list is built. Seeing nothing is a separate variant there, so that no list can mistake it for unrestricted
+//! access.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -15,10 +15,10 @@ use crate::auth::PrincipalKind;
 use crate::directory::{DirectorySnapshot, ProjectEntry};
 use storage::meta::RepositoryFilter;
 
-/// To know of a project.
+/// The permission to know of a project.
 const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 
-/// What someone may see.
+/// The visibility of one caller.
 #[derive(Clone, Copy, Debug)]
 pub struct Sight {
     holder: PrincipalKind,
@@ -29,31 +29,32 @@ impl Sight {
         Self { holder }
     }
 
-    /// Whose it is.
+    /// The account that it belongs to.
     #[must_use]
     pub const fn holder(&self) -> PrincipalKind {
         self.holder
     }
 
-    /// Whether everything there is may be seen.
+    /// Whether everything is visible.
     #[must_use]
     pub fn sees_all(&self, book: &DirectorySnapshot) -> bool {
         rights::is_administrator(book, self.holder)
     }
 
-    /// Whether a project may be known of.
+    /// Whether a project is visible.
     #[must_use]
     pub fn sees(&self, book: &DirectorySnapshot, project: &ProjectName) -> bool {
         self.has(book, SEE_PROJECT, project)
     }
 
-    /// Whether something of a whole project may be seen, by the permission it takes.
+    /// Whether the holder has this permission on a whole project.
     #[must_use]
     pub fn has(&self, book: &DirectorySnapshot, permission: Permission, project: &ProjectName) -> bool {
         rights::allows(book, self.holder, permission, AccessTarget::Project(project))
     }
 
-    /// Whether a project may be known of as a whole, with how much is in it; not by a right over some of its repositories.
+    /// Whether a project is visible as a whole, including its totals. A right over some of its repositories is not
+    /// enough.
     #[must_use]
     pub fn sees_whole(&self, book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
         match (rights::because(book, self.holder, SEE_PROJECT, AccessTarget::Project(&project.name)), self.holder) {
@@ -97,22 +98,22 @@ impl Sight {
     }
 }
 
-/// The repositories someone has a permission for: what [`rights::allows`] says of each of them.
+/// The repositories for which a caller has a permission, according to [`rights::allows`].
 #[derive(Clone, Debug)]
 pub enum VisibleRepositories {
-    /// None, whatever there is.
+    /// No repository.
     Nothing,
     /// Those of some projects.
     Parts(Parts),
-    /// Every one there is.
+    /// All repositories.
     Everything,
 }
 
-/// What is seen of some projects, of at least one.
+/// The visible parts of one or more projects.
 #[derive(Clone, Debug)]
 pub struct Parts(HashMap<ProjectName, Part>);
 
-/// What of one project is seen.
+/// The visible part of one project.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Part {
     Whole,
@@ -124,13 +125,13 @@ enum Part {
 }
 
 impl VisibleRepositories {
-    /// Whether it is nothing at all, whatever repositories there are.
+    /// Whether no repository can be visible.
     #[must_use]
     pub const fn is_nothing(&self) -> bool {
         matches!(self, Self::Nothing)
     }
 
-    /// Whether a repository is seen.
+    /// Whether a repository is visible.
     #[must_use]
     pub fn has(&self, repository: &RepositoryName) -> bool {
         match self {
@@ -142,13 +143,13 @@ impl VisibleRepositories {
 }
 
 impl Parts {
-    /// The projects of which something is seen.
+    /// The projects that are at least partly visible.
     #[must_use]
     pub fn projects(&self) -> BTreeSet<ProjectName> {
         self.0.keys().cloned().collect()
     }
 
-    /// Whether some project is seen in part, so that each name has to be looked at.
+    /// Whether some project is only partly visible, so that each name has to be checked.
     #[must_use]
     pub fn is_parted(&self) -> bool {
         self.0.values().any(|part| *part != Part::Whole)
@@ -176,7 +177,7 @@ impl RepositoryFilter for VisibleRepositories {
     }
 }
 
-/// The parts of a project in which a person has a permission.
+/// The parts of a project in which a user has a permission.
 fn patterns(book: &DirectorySnapshot, who: PrincipalKind, permission: Permission, name: &ProjectName) -> Vec<String> {
     let (PrincipalKind::User(id), Some(project)) = (who, book.project(name)) else { return Vec::new() };
     if !rights::is_of_content(permission) || book.user_by_id(id).is_none_or(|user| book.is_shut_out(&user.is)) {

@@ -32,7 +32,7 @@ impl ProjectKey {
     }
 }
 
-/// See the module.
+/// The directory, filtered for one caller.
 #[derive(Clone, Copy)]
 pub struct VisibleDirectory<'b> {
     pub(crate) book: &'b DirectorySnapshot,
@@ -40,7 +40,7 @@ pub struct VisibleDirectory<'b> {
 }
 
 impl Gate {
-    /// Looks something up for a caller. `read` must not wait.
+    /// Reads the directory for a caller. `read` must not block.
     pub fn visible<T>(&self, principal: &Principal, read: impl FnOnce(VisibleDirectory<'_>) -> T) -> T {
         let sight = self.sight(principal);
         self.directory.read(|book| read(VisibleDirectory { book, sight }))
@@ -123,13 +123,13 @@ impl<'b> VisibleDirectory<'b> {
         self.book.group_by_id(id)
     }
 
-    /// A source as people name it.
+    /// A source's display name.
     #[must_use]
     pub fn source_label(self, source: protocol::record::governed::SourceId) -> String {
         self.book.source_label(source)
     }
 
-    /// How an account that the caller may see is tied to its source.
+    /// The link between a visible account and its source.
     #[must_use]
     pub fn identity(self, user: &UserEntry) -> Option<wire::identity::UserIdentity> {
         let outside = user.is.outside.as_ref()?;
@@ -145,7 +145,7 @@ impl<'b> VisibleDirectory<'b> {
         })
     }
 
-    /// Harbor's form of [`Self::identity`] for a person of a provider. It never has the CLI secret.
+    /// Harbor's form of [`Self::identity`] for a user of a provider. It never has the CLI secret.
     pub fn oidc_user(self, user: &UserEntry) -> Option<wire::people::OidcUserInfo> {
         let outside = user.is.outside.as_ref()?;
         let protocol::record::governed::SourceId::Oidc(provider) = outside.source else { return None };

@@ -1,5 +1,5 @@
-//! Why someone may or may not do something, in words: each fact that bears on it, in the order [`super::rights`] looks
-//! at them. Decides nothing; that the answer is the one of [`rights::allows`] is tested.
+//! Explanations of access decisions: each relevant fact, in the order in which [`super::rights`] checks them. Decides
+//! nothing; tests check that the result matches [`rights::allows`].
 
 use protocol::record::governed::{Entity, Member, MemberKey, OutsideAccount};
 use protocol::{ProjectName, Timestamp};
@@ -15,13 +15,13 @@ use crate::directory::{DirectorySnapshot, ProjectEntry, UserEntry};
 /// One fact.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// What was looked at.
+    /// The rule that was checked.
     pub rule: &'static str,
-    /// What was found.
+    /// The result of the check.
     pub outcome: String,
 }
 
-/// The facts, and what follows from them.
+/// An access decision with its facts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
     /// Whether it may be done.
@@ -33,7 +33,8 @@ pub struct Explanation {
 }
 
 impl Explanation {
-    /// The same about a person who does not log in at the site that was asked: whatever the rights are, the answer is no.
+    /// Adapts the explanation for a user who may not log in at the queried site: access is denied, whatever their
+    /// rights.
     #[must_use]
     pub fn elsewhere(self, name: &str) -> Self {
         let step = |rule, outcome| Step { rule, outcome };
@@ -46,10 +47,10 @@ impl Explanation {
     }
 }
 
-/// Most memberships told of.
+/// The most memberships that an explanation lists.
 const MAX_TOLD: usize = 50;
 
-/// The account of a name: `None` when there is none. `anonymous` is who shows nothing.
+/// Looks up an account by name. `anonymous` is a client without credentials.
 #[must_use]
 pub fn account(book: &DirectorySnapshot, name: &str) -> Option<PrincipalKind> {
     if name == "anonymous" {
@@ -60,18 +61,18 @@ pub fn account(book: &DirectorySnapshot, name: &str) -> Option<PrincipalKind> {
     robot.or_else(|| book.person_called(name).map(|user| PrincipalKind::User(user.is.id)))
 }
 
-/// To whom it is told.
+/// The audience of an explanation, which limits what it may reveal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExplanationAudience {
-    /// The account itself: a project it may not see is told of as an absent one.
+    /// The account itself. A project that it may not see is reported as absent.
     Oneself,
-    /// One who looks after the project that is asked about: of what is elsewhere nothing is told.
+    /// A manager of the project in question. Nothing outside it is revealed.
     OfProject,
-    /// One who may know of everything.
+    /// A caller who may know everything.
     OfSystem,
 }
 
-/// As [`account`], for one who looks after a project alone: robots that have nothing to do with it are as absent ones.
+/// As [`account`], for a manager of one project: unrelated robots are treated as absent.
 #[must_use]
 pub fn account_in(book: &DirectorySnapshot, name: &str, project: &ProjectName) -> Option<PrincipalKind> {
     account(book, name).filter(|who| match who {
@@ -82,7 +83,7 @@ pub fn account_in(book: &DirectorySnapshot, name: &str, project: &ProjectName) -
     })
 }
 
-/// Why an account, as [`account`] found it, may or may not do something at `now`.
+/// Explains whether an account, as [`account`] found it, may do something at `now`.
 #[must_use]
 pub fn explain(
     book: &DirectorySnapshot,
@@ -197,7 +198,7 @@ fn tell_account(
     }
 }
 
-/// What a person's source says about them.
+/// Describes a user's status at their source.
 fn source_state(book: &DirectorySnapshot, now: Timestamp, user: &UserEntry, outside: &OutsideAccount) -> String {
     let state = match outside.refused {
         _ if !book.is_source_open(outside.source) => "the source is disabled or deleted".to_owned(),
@@ -245,7 +246,7 @@ fn tell_project(
     }
 }
 
-/// The groups of a person's source that would allow it.
+/// Lists the groups of a user's source that would allow it.
 fn tell_missed_groups(
     book: &DirectorySnapshot,
     who: PrincipalKind,
@@ -281,7 +282,7 @@ fn tell_robot(
     let wanted = permission.to_string();
     let mut of_it = robot.is.is.permissions.iter().filter_map(|held| held.split_once(' '));
     let is_given = of_it.any(|(_, held)| held == wanted);
-    // What the record of a project's robot says of other projects counts nowhere.
+    // A project robot's permissions for other projects have no effect.
     let outcome = match (is_given, rights::own(book, who, permission, on).is_some()) {
         (_, true) => format!("the robot has {permission} here"),
         (_, false) if listener == ExplanationAudience::OfProject => {

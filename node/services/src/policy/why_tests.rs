@@ -1,4 +1,4 @@
-//! What is told agrees with what is decided: over books of all kinds, also such as no node would write.
+//! Tests that explanations agree with decisions, over arbitrary snapshots, including ones that no node would write.
 
 use std::collections::BTreeSet;
 
@@ -14,13 +14,13 @@ use super::super::rights::{EVERYWHERE, SYSTEM, robot_permission};
 use super::*;
 use storage::meta::tests_author;
 
-/// The projects there may be. Of `ghost` there never is more than what others say of it.
+/// The possible projects. `ghost` is only ever referred to, and never exists.
 const PROJECTS: [&str; 3] = ["shop", "bank", "open"];
 const GHOST: &str = "ghost";
 const PATTERNS: [Option<&str>; 4] = [None, Some("app"), Some("team/**"), Some("*")];
 const NOW: Timestamp = Timestamp(1000);
 
-/// What is asked for in every book, besides one more that is drawn.
+/// The permissions checked in every snapshot, besides a random one.
 const ASKED: [Permission; 10] = [
     Permission::new(Resource::Project, Verb::Read),
     Permission::new(Resource::Project, Verb::Create),
@@ -83,7 +83,7 @@ fn role() -> impl Strategy<Value = (Topic, Value)> {
     })
 }
 
-/// Also of projects that are not there, by roles that are not there, and by several or none.
+/// Generates memberships, also of missing projects, and with missing, several or no roles.
 fn member() -> impl Strategy<Value = (Topic, Value)> {
     let entity = prop_oneof![(0..6_u32).prop_map(Entity::User), (0..4_u32).prop_map(Entity::Group)];
     let place = (select(&PROJECTS[..]), select(&PATTERNS[..]));
@@ -96,7 +96,7 @@ fn member() -> impl Strategy<Value = (Topic, Value)> {
     )
 }
 
-/// Also with permissions that are none of its project's.
+/// Generates robots, also with permissions outside their project.
 fn robot() -> impl Strategy<Value = (Topic, Value)> {
     let held = (select(vec![SYSTEM, EVERYWHERE, "shop", "bank", "open", GHOST]), select(&ASKED[..]));
     let held = held.prop_map(|(namespace, permission)| robot_permission(namespace, permission));
@@ -160,7 +160,7 @@ fn facts<'e>(explanation: &'e Explanation, rule: &'e str) -> impl Iterator<Item 
     explanation.steps.iter().filter(move |step| step.rule == rule).map(|step| &*step.outcome)
 }
 
-/// What is told fits what is decided, and its parts fit each other.
+/// Checks that an explanation matches the decision and is consistent.
 fn agrees(
     book: &DirectorySnapshot,
     who: PrincipalKind,
@@ -174,7 +174,7 @@ fn agrees(
     let rules: Vec<_> = full.steps.iter().map(|step| step.rule).collect();
     let end: &[&str] = if may { &["allowed"] } else { &["denied", "advice"] };
     prop_assert!(rules.ends_with(end), "{:?}", full);
-    // Facts bear it out: without one that says so nothing is allowed, and with one something is.
+    // The facts support the decision: access is allowed exactly if one of them allows it.
     let because = if is_in { rights::because(book, who, permission, on) } else { None };
     let by_membership = facts(&full, "membership").any(|fact| fact.ends_with(" allows it"));
     let by_robot = facts(&full, "robot").any(|fact| fact.ends_with(" here") && !fact.ends_with(", not here"));
@@ -227,7 +227,7 @@ proptest! {
         for (who, project) in everyone().flat_map(|who| PROJECTS.map(|project| (who, project))) {
             let (there, gone) = (name(project), name(GHOST));
             let may = |permission| rights::allows(&book, who, permission, AccessTarget::Project(&there));
-            // What its own record says a robot knows anyway.
+            // A robot knows its own record anyway.
             if may(see) || may(permission) || matches!(who, PrincipalKind::Robot(_)) {
                 continue;
             }

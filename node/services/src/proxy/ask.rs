@@ -1,4 +1,4 @@
-//! One question to an upstream, until there is an answer to it: credentials, redirects, another try.
+//! One request to an upstream, with its authentication, redirects and retries.
 
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
@@ -23,14 +23,14 @@ use ground::workers::places::Party;
 const MAX_HOPS: usize = 5;
 /// The pause before the second try; each further one is twice as long.
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
-/// What a token has to be good for when no repository is meant: the list of them.
+/// The token scope for requests without a repository: the catalog.
 const REGISTRY: &str = "registry:catalog:*";
 
-/// What is asked about a repository, or about the registry itself.
+/// A request about a repository, or about the registry itself.
 pub(super) struct Ask<'a> {
-    /// Which repository; `None`: the registry.
+    /// The repository; `None`: the registry.
     pub(super) repository: Option<&'a RemoteName>,
-    /// What stands behind the repository's name: `manifests/latest`.
+    /// The path after the repository's name: `manifests/latest`.
     pub(super) path: &'a str,
     pub(super) method: Method,
     pub(super) headers: HeaderMap,
@@ -38,7 +38,7 @@ pub(super) struct Ask<'a> {
 }
 
 impl Inner {
-    /// The answer to a question; errors that may be over in a moment are waited for, within bounds.
+    /// Sends a request, with bounded retries after transient errors.
     pub(super) async fn ask(&self, party: Party, ask: &Ask<'_>) -> Result<Answer, UpstreamError> {
         let mut tries = 0;
         loop {
@@ -73,17 +73,17 @@ impl Inner {
         })
     }
 
-    /// What an error says about the upstream's health.
+    /// Records an error in the upstream's health.
     pub(super) fn note(&self, party: Party, error: &UpstreamError) {
         let now = self.seams.clock.monotonic();
         let mut health = self.health.lock().unwrap_or_else(PoisonError::into_inner);
         match error {
-            // Our own doing.
+            // The cause is local.
             UpstreamError::Late { stage: Stage::Turn, .. }
             | UpstreamError::Terms(_)
             | UpstreamError::Credentials { .. }
             | UpstreamError::Resting { .. } => {}
-            // It would only hide what is wrong with the certificate.
+            // Opening the circuit would only hide the certificate error.
             UpstreamError::Tls { .. } => {
                 self.failures.fetch_add(1, Ordering::Relaxed);
             }
@@ -92,7 +92,7 @@ impl Inner {
             | UpstreamError::Broken { .. }
             | UpstreamError::Failing { .. } => {
                 self.failures.fetch_add(1, Ordering::Relaxed);
-                // Once connected, a failure may be due to the name that the party chose.
+                // Once connected, a failure may be due to the name that the tenant chose.
                 let is_down = matches!(
                     error,
                     UpstreamError::Unreachable { .. } | UpstreamError::Late { stage: Stage::Connect, .. }
@@ -105,8 +105,8 @@ impl Inner {
         }
     }
 
-    /// [`Inner::ask`] for a list that not every registry has; `None`: this one has none. The specification says 404, and
-    /// routers that do not know the path say other things.
+    /// [`Inner::ask`] for a list that not every registry has; `None` if this one has none. The specification says 404,
+    /// but routers that do not know the path return other statuses.
     pub(super) async fn ask_if_known(&self, party: Party, ask: &Ask<'_>) -> Result<Option<Answer>, UpstreamError> {
         let answer = self.ask(party, ask).await?;
         match answer.status().as_u16() {
@@ -119,10 +119,10 @@ impl Inner {
         }
     }
 
-    /// How long to wait before the next try; `None`: there is none.
+    /// Returns the backoff before the next attempt; `None` if there is no retry.
     fn pause(&self, error: &UpstreamError, tries: u32) -> Option<Duration> {
         let patience = self.terms.patience;
-        // Who was waited for in vain is not waited for again.
+        // A timeout is not retried.
         let again = error.is_passing() && !matches!(error, UpstreamError::Late { .. } | UpstreamError::Resting { .. });
         if !again || tries >= patience.tries {
             return None;
@@ -130,7 +130,7 @@ impl Inner {
         let mut noise = [0];
         self.seams.entropy.fill(&mut noise);
         let usual = FIRST_PAUSE.saturating_mul(1 << (tries - 1).min(10));
-        // Between half and one and a half of it, so that many nodes do not come back as one.
+        // Jitter of 0.5 to 1.5 times, so that many nodes do not retry at once.
         let usual = usual / 2 + usual * u32::from(noise[0]) / 256;
         let asked = error.retry_after().unwrap_or_default();
         if !self.guards.has(Guard::Wait) {
@@ -148,7 +148,7 @@ impl Inner {
         }
     }
 
-    /// One try: as many requests as credentials and redirects take.
+    /// Makes one attempt, with as many requests as authentication and redirects take.
     async fn once(&self, party: Party, ask: &Ask<'_>) -> Result<Answer, UpstreamError> {
         let (mut scope, path) = match ask.repository.map(|name| self.remote(name)) {
             Some(repository) => (format!("repository:{repository}:pull"), format!("/v2/{repository}/{}", ask.path)),
@@ -163,7 +163,7 @@ impl Inner {
             headers.extend(authorization.clone().map(|shown| (AUTHORIZATION, shown)));
             let question = Question { method: ask.method.clone(), headers, body: Bytes::new(), size: ask.size };
             let answer = self.pool.ask(&place, &question).await?;
-            // Of other paths some say that who asks is wrong where they mean that they don't know them.
+            // Some registries reject the credentials on other paths that they merely don't know.
             let is_known = ["manifests/", "blobs/"].iter().any(|known| ask.path.starts_with(known));
             if let (true, 401, Some(shown)) = (at_home && is_known, answer.status().as_u16(), &authorization)
                 && let Err(denied) = self.judge(&answer)
@@ -185,7 +185,7 @@ impl Inner {
                     } else {
                         None
                     };
-                    // Nothing to show, or nothing new.
+                    // There are no credentials, or no new ones.
                     if next.is_none() || next == authorization {
                         return denied.and(Err(hostile(&place.origin, UpstreamViolation::Status(401))));
                     }
@@ -216,7 +216,7 @@ impl Inner {
         }
     }
 
-    /// Where a redirect leads, if it may.
+    /// Returns the target of a redirect, if it is allowed.
     pub(super) fn redirected(
         &self,
         answer: &Answer,
@@ -236,7 +236,7 @@ impl Inner {
         }
     }
 
-    /// Whether an answer is one to the question, rather than a refusal to answer.
+    /// Converts a response that refuses the request into an error.
     pub(super) fn judge(&self, answer: &Answer) -> Result<(), UpstreamError> {
         if let Some(allowance) = Allowance::read(&answer.head.headers) {
             *self.allowance.lock().unwrap_or_else(PoisonError::into_inner) = Some(allowance);

@@ -1,5 +1,5 @@
-//! Blobs of an upstream, as they come. [`UpstreamBlobStream`] owns the connection a blob comes over, and ends it when
-//! it is dropped early.
+//! Streaming of an upstream's blobs. [`UpstreamBlobStream`] owns a blob's connection, and closes it if it is dropped
+//! early.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -19,9 +19,9 @@ use super::terms::UpstreamTimeouts;
 use super::within::within;
 
 impl UpstreamClient {
-    /// The bytes of a blob, from `from` on where the upstream can do that: [`UpstreamBlobStream::offset`] says where
-    /// they begin. `known`: its length by the manifest that names it, which counts where the upstream says none.
-    /// `None`: there is no such blob. Nobody has held the bytes against the digest yet.
+    /// Opens a blob, from `from` on if the upstream supports that: [`UpstreamBlobStream::offset`] gives the actual
+    /// start. `known` is its length in the manifest, used if the upstream states none. Returns `None` if there is no
+    /// such blob. The bytes are not verified against the digest.
     pub async fn blob(
         &self,
         repository: &RemoteName,
@@ -57,7 +57,7 @@ impl UpstreamClient {
                     }
                 }
             }
-            // It refuses parts, or gives one that is of no use. All of it may still be had.
+            // It refuses ranges, or sends a useless one. The whole blob may still be available.
             tracing::debug!(upstream = %self.0.terms.origin, status = %answer.status(), from, "no part of a blob is had");
             answer.leave().await;
             offset = 0;
@@ -82,12 +82,12 @@ impl UpstreamClient {
         }))
     }
 
-    /// How long a blob is, without its bytes. `None`: there is no such blob, or it is not said.
+    /// Returns a blob's length without downloading it; `None` if there is no such blob or no length is stated.
     pub async fn blob_size(&self, repository: &RemoteName, digest: &Digest) -> Result<Option<u64>, UpstreamError> {
         self.size(repository, &format!("blobs/{digest}")).await
     }
 
-    /// How long a blob is, for upstreams that do not say so along with the bytes.
+    /// Requests a blob's length, for upstreams that do not send it with the bytes.
     async fn size(&self, repository: &RemoteName, path: &str) -> Result<Option<u64>, UpstreamError> {
         let ask = Ask {
             repository: Some(repository),
@@ -103,7 +103,7 @@ impl UpstreamClient {
         Ok(size)
     }
 
-    /// How long the whole is of which this is a part, when it is the part that was asked for: up to the end.
+    /// Returns the total length if the response is the requested range, up to the end.
     fn part(&self, answer: &Answer, known: Option<u64>, from: u64) -> Option<u64> {
         let (start, end, said) = answer.header(CONTENT_RANGE.as_str()).ok()?.and_then(content_range)?;
         let size = said.or(known)?;
@@ -112,14 +112,14 @@ impl UpstreamClient {
     }
 }
 
-/// The question for a blob from this byte on.
+/// Builds the request for a blob from this offset on.
 fn get<'a>(repository: &'a RemoteName, path: &'a str, from: u64) -> Ask<'a> {
     let range = (from > 0).then(|| HeaderValue::try_from(format!("bytes={from}-")).ok()).flatten();
     let headers = range.into_iter().map(|range| (RANGE, range)).collect();
     Ask { repository: Some(repository), path, method: Method::GET, headers, size: Size::Large }
 }
 
-/// First byte, last byte and size of `bytes 5-9/10`; who does not know the size writes `*`.
+/// Parses the first byte, last byte and size of `bytes 5-9/10`. An unknown size is `*`.
 fn content_range(text: &str) -> Option<(u64, u64, Option<u64>)> {
     let (range, size) = text.strip_prefix("bytes ")?.split_once('/')?;
     let (start, end) = range.split_once('-')?;
@@ -127,38 +127,37 @@ fn content_range(text: &str) -> Option<(u64, u64, Option<u64>)> {
     Some((start.trim().parse().ok()?, end.trim().parse().ok()?, size))
 }
 
-/// A blob on its way.
+/// A blob that is being downloaded.
 pub struct UpstreamBlobStream {
     body: Body,
     upstream: UpstreamClient,
     size: u64,
     offset: u64,
     at: u64,
-    // When the next bytes may be taken, within the limit of bytes a second.
+    // The time at which the rate limit allows the next bytes.
     due: Duration,
-    // How long was waited for how many bytes, since the speed was judged last.
+    // The time waited and the bytes received since the last speed check.
     waited: Duration,
     brought: u64,
 }
 
 impl UpstreamBlobStream {
-    /// The size of the whole blob in bytes, as the upstream says it.
+    /// The size of the whole blob in bytes, as the upstream states it.
     #[must_use]
     pub const fn size(&self) -> u64 {
         self.size
     }
 
-    /// Where the bytes begin: what was asked for, or 0 when the upstream gives only the whole.
+    /// The offset of the first byte: the requested one, or 0 if the upstream sends only the whole.
     #[must_use]
     pub const fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// The next bytes; `None` at the end, which comes exactly at [`UpstreamBlobStream::size`]. Who stops waiting loses
-    /// nothing.
+    /// Returns the next bytes; `None` at the end, which comes exactly at [`UpstreamBlobStream::size`]. Cancel-safe.
     ///
     /// # Errors
-    /// [`UpstreamError`]: what came before is still what came, and can be gone on from.
+    /// [`UpstreamError`]. The bytes received before are still valid, and the download can resume after them.
     pub async fn next(&mut self) -> Result<Option<Bytes>, UpstreamError> {
         let inner = &*self.upstream.0;
         let (clock, guards, patience) = (&inner.seams.clock, inner.guards, inner.terms.patience);

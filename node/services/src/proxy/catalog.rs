@@ -1,4 +1,5 @@
-//! Which repositories an upstream has (`_catalog`). Many public registries do not say; then they have to be named.
+//! The list of an upstream's repositories (`_catalog`). Many public registries have none; then repositories have to be
+//! named.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,7 @@ const MAX_PAGE: u64 = 1024 * 1024;
 const MAX_PAGES: usize = 10_000;
 /// Most names in all.
 const MOST: usize = 1_000_000;
-/// Most names that are kept to be told although nothing can be asked about them, and how much of each.
+/// The most invalid names that are kept for reporting, and the length kept of each.
 const MOST_REFUSED: usize = 100;
 const REFUSED_LENGTH: usize = 100;
 
@@ -30,7 +31,7 @@ const REFUSED_LENGTH: usize = 100;
 pub struct Catalog {
     /// Their names.
     pub repositories: BTreeSet<RemoteName>,
-    /// Some of what the registry lists and what is no name of a repository: no request is ever made of it.
+    /// A sample of the listed entries that are not valid repository names. They are never requested.
     pub refused: Vec<String>,
 }
 
@@ -51,10 +52,10 @@ struct Page {
 }
 
 impl UpstreamClient {
-    /// All repositories the registry lists. `None`: it has no such list.
+    /// Lists all repositories of the registry; `None` if it has no catalog.
     ///
     /// # Errors
-    /// [`UpstreamError`]. Many registries refuse ([`UpstreamError::Denied`]) what they do not have.
+    /// [`UpstreamError`]. Many registries without a catalog return [`UpstreamError::Denied`].
     pub async fn catalog(&self) -> Result<Option<Catalog>, UpstreamError> {
         let mut catalog = Catalog::default();
         let (mut query, mut trail) = (format!("n={PAGE}"), Trail::of(MAX_PAGES, self.0.guards));

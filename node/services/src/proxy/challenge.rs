@@ -1,29 +1,29 @@
-//! What a 401 asks for: `WWW-Authenticate` (RFC 9110 section 11.6.1; Docker's token authentication). Pure.
+//! Parsing of a 401's challenge: `WWW-Authenticate` (RFC 9110 section 11.6.1; Docker's token authentication). Pure.
 
 use http::HeaderMap;
 use http::header::WWW_AUTHENTICATE;
 
-/// Longest value of a parameter that is taken in.
+/// The maximum length of a parameter's value.
 const MAX_VALUE: usize = 2048;
 
-/// What a registry wants to see.
+/// The authentication that a registry requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Challenge {
     /// Name and password with each request.
     Basic,
     /// A token of this service.
     Bearer {
-        /// Where tokens are given out.
+        /// The URL of the token service.
         realm: String,
-        /// For whom they are.
+        /// The service that the token is for.
         service: Option<String>,
-        /// For what.
+        /// The scope of the token.
         scope: Option<String>,
     },
 }
 
 impl Challenge {
-    /// The best of those an answer offers; `None` when none is known.
+    /// Returns the best challenge that a response offers; `None` if none is supported.
     pub(super) fn read(headers: &HeaderMap) -> Option<Self> {
         let mut basic = None;
         for text in headers.get_all(WWW_AUTHENTICATE).iter().take(8).filter_map(|value| value.to_str().ok()) {

@@ -1,5 +1,5 @@
-//! One HTTP/1.1 connection. No task drives it: whoever waits for the answer or reads the body does, so a reader that
-//! pauses slows the upstream down and nothing else, and a body that is dropped ends its connection.
+//! One HTTP/1.1 connection. It has no task: the caller that awaits the response or reads the body drives it. So a
+//! reader that pauses slows only the upstream, and dropping a body closes its connection.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -19,7 +19,7 @@ use super::outgoing::Outgoing;
 
 /// Most bytes of one connection that wait in memory to be read.
 const BUFFER: usize = 128 * 1024;
-/// Most bytes of the head of an answer; and most headers.
+/// The most bytes of a response head, and the most headers.
 const HEAD: usize = 32 * 1024;
 const HEADERS: usize = 100;
 
@@ -32,7 +32,7 @@ pub(super) struct Connection {
     driver: Option<Driver>,
     /// The proxy that forwards its plain requests.
     pub(super) forwarder: Option<ProxyServer>,
-    /// When it was last used.
+    /// The time of its last use.
     pub(super) used: Duration,
 }
 
@@ -52,7 +52,7 @@ impl Connection {
         Ok(Self { sender, driver: Some(Box::pin(driver)), forwarder, used: Duration::ZERO })
     }
 
-    /// Lets the connection do what it can do now.
+    /// Polls the connection once.
     fn drive(&mut self, cx: &mut Context<'_>) {
         if let Some(driver) = &mut self.driver
             && driver.as_mut().poll(cx).is_ready()
@@ -61,7 +61,7 @@ impl Connection {
         }
     }
 
-    /// Whether another request can be sent: the other side has not hung up, and has said nothing it was not asked for.
+    /// Whether another request can be sent: the server has not closed the connection or sent unsolicited data.
     pub(super) async fn is_fresh(&mut self) -> bool {
         poll_fn(|cx| {
             self.drive(cx);
@@ -70,7 +70,7 @@ impl Connection {
         .await
     }
 
-    /// Sends a request and waits for the head of its answer.
+    /// Sends a request and waits for the response head.
     pub(super) async fn send(&mut self, mut request: Request<Outgoing>) -> hyper::Result<Response<Incoming>> {
         if let Some(proxy) = &self.forwarder {
             proxy.forward(&mut request);
@@ -90,7 +90,7 @@ impl Connection {
         .await
     }
 
-    /// The next piece of a body that comes over this connection.
+    /// Reads the next frame of a body on this connection.
     pub(super) async fn read(&mut self, body: &mut Incoming) -> Option<hyper::Result<Frame<Bytes>>> {
         poll_fn(|cx| {
             if let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) {

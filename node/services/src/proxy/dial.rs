@@ -1,5 +1,5 @@
-//! Connections to upstreams, and to where they redirect: a name is resolved, its addresses are looked at, and one of those
-//! very addresses is connected to; through a proxy where there is one. State: none but the configuration.
+//! Connections to upstreams and their redirect targets. A name is resolved, its addresses are checked, and the
+//! connection goes to one of those same addresses, or through a proxy if there is one. State: only the configuration.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -31,7 +31,7 @@ const CHECK_LOOKUP: Duration = Duration::from_secs(1);
 /// The same wait where private hosts bypass the proxy, and so depend on the answer.
 const ROUTE_LOOKUP: Duration = Duration::from_secs(5);
 
-/// Opens connections under the terms of one upstream.
+/// Opens connections with the configuration of one upstream.
 pub(super) struct Dial {
     network: Arc<dyn Network>,
     clock: Arc<dyn Clock>,
@@ -97,7 +97,7 @@ impl Dial {
         let invalid = |error| io::Error::new(io::ErrorKind::InvalidInput, error);
         let name = ServerName::try_from(to.host().to_owned()).map_err(|error| unreachable(to, invalid(error)))?;
         let secured = self.tls.connect(name, stream).await.map_err(|error| {
-            // A connection that broke is no proof of anything.
+            // A broken connection does not indicate a TLS problem.
             if error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<rustls::Error>) {
                 UpstreamError::Tls { host: to.host().into(), source: Arc::new(error) }
             } else {
@@ -122,7 +122,7 @@ impl Dial {
         if let (true, Some(closed)) = (addresses.is_empty(), found.first()) {
             return Err(hostile(to, UpstreamViolation::Address(*closed)));
         }
-        // One that swallows everything must not use up the time of those behind it.
+        // An address that drops all packets must not use up the time of the following ones.
         let share = self.terms.patience.connect / u32::try_from(addresses.len() + 1).unwrap_or(1);
         let mut last = unreachable(to, io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
         for address in addresses {
@@ -138,7 +138,8 @@ impl Dial {
 }
 
 impl UpstreamTerms {
-    /// The proxy on the way to an origin. A host with a closed address gets none, and so meets the check of direct connections.
+    /// Returns the proxy for an origin. A host with a blocked address gets none, so the check of direct connections
+    /// applies to it.
     pub(crate) async fn proxy_for(
         &self,
         to: &RemoteOrigin,

@@ -25,7 +25,7 @@ use super::terms::{Login, UpstreamSecret, UpstreamTerms};
 use super::vendor_api::{VendorApi, post};
 use super::writing::{UpstreamWriteError, short_line};
 
-/// How long a password is used. ECR takes it for twelve hours.
+/// The time for which a password is reused. ECR accepts it for twelve hours.
 const PASSWORD_TIME: Duration = Duration::from_secs(30 * 60);
 /// The pause between two exchanges after a failure or a refusal.
 const RETRY_TIME: Duration = Duration::from_secs(5);
@@ -135,7 +135,7 @@ impl Ecr {
         Some(Self { address, terms: terms.clone(), seams: seams.clone(), last: Mutex::default() })
     }
 
-    /// The login for the registry. `refused`: the last one was not taken.
+    /// Returns the login for the registry. `refused`: the last one was rejected.
     pub(super) async fn login(&self, signer: AwsSigner, refused: bool) -> Result<Login, UpstreamError> {
         // Held during the exchange, so that concurrent requests share one.
         let mut last = self.last.lock().await;

@@ -1,4 +1,5 @@
-//! Why an upstream gave nothing. Errors are cheap to clone: everybody who waits for one download hears the same.
+//! Errors of upstream requests. They are cheap to clone, because all callers that wait for one download get the same
+//! error.
 
 use std::io;
 use std::net::IpAddr;
@@ -17,25 +18,25 @@ fn address_advice(address: IpAddr) -> &'static str {
     }
 }
 
-/// What was waited for.
+/// The stage of a request that timed out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// A free connection, within the limits of the upstream.
     Turn,
     /// The connection, TLS included.
     Connect,
-    /// The head of the answer.
+    /// The response head.
     Answer,
     /// The next bytes of a body, or the whole of a small one.
     Body,
-    /// A body that comes, but hardly.
+    /// A body that arrives too slowly.
     Speed,
 }
 
-/// What an upstream did that it may not do. Most are broken proxies, some are attacks.
+/// A protocol or safety violation by an upstream. Most come from broken proxies, some are attacks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpstreamViolation {
-    /// Tokens are to be asked for somewhere nobody allowed.
+    /// The token service is at a host that is not allowed.
     #[error(
         "its token service is at {0}, which is not allowed: if you trust that host, add it to the upstream's \
          realms and enter any credentials again"
@@ -47,7 +48,7 @@ pub enum UpstreamViolation {
     /// A redirect that can't be read, or leads to no registry.
     #[error("its redirect has no valid location")]
     Redirect,
-    /// Too many redirects, or a circle.
+    /// Too many redirects, or a loop.
     #[error("it redirects too many times")]
     Hops,
     /// From HTTPS to HTTP.
@@ -56,35 +57,35 @@ pub enum UpstreamViolation {
     /// Dot segments in a redirect.
     #[error("it redirects to a path with dot segments")]
     Traversal,
-    /// Other bytes than were asked for.
+    /// The content does not match its digest.
     #[error("the bytes have the digest {found}, not {expected}")]
     Digest {
-        /// What was asked for, or said.
+        /// The requested or declared digest.
         expected: Digest,
-        /// What came.
+        /// The digest of the received content.
         found: Digest,
     },
-    /// More or fewer bytes than were said.
+    /// More or fewer bytes than declared.
     #[error("received {found} bytes, expected {expected}")]
     Length {
-        /// What was said.
+        /// The declared length.
         expected: u64,
-        /// What came; no more than one byte too many is read.
+        /// The received length. At most one excess byte is read.
         found: u64,
     },
-    /// A blob whose length nobody says could be endless.
+    /// A blob without a declared length, which could be endless.
     #[error("it does not say how long the blob is")]
     NoLength,
-    /// More than this is allowed to be.
+    /// The response exceeds this size limit.
     #[error("the answer has more than {0} bytes")]
     TooLarge(u64),
-    /// No manifest this registry stores.
+    /// The content is not a manifest that this registry stores.
     #[error("it sent an invalid manifest: {0}")]
     Manifest(ManifestParseError),
-    /// Packed, though nobody asked for it.
+    /// A content encoding that was not requested.
     #[error("the answer is encoded as {0}, which was not asked for")]
     Encoding(String),
-    /// Another part of the blob than was asked for.
+    /// A different range of the blob than was requested.
     #[error("it sent the wrong range of the blob")]
     Part,
     /// One header, two values.
@@ -96,72 +97,72 @@ pub enum UpstreamViolation {
     /// A token no header can carry.
     #[error("its token is too long for a header")]
     Token,
-    /// Pages of a list that do not go on.
+    /// Pagination that does not advance.
     #[error("its paginated list never ends")]
     Pages,
     /// A web page where a registry should be.
     #[error("it is not a registry: it answers with a web page or other text")]
     Page,
-    /// An answer that fits no question of ours.
+    /// An unexpected status.
     #[error("it answers with the unexpected status {0}")]
     Status(u16),
 }
 
-/// Why there is no answer, or no more of it.
+/// The reason that an upstream request or its body failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum UpstreamError {
-    /// How this upstream is configured can't work.
+    /// The upstream's configuration is invalid.
     #[error("this upstream can't be used: {0}")]
     Terms(String),
-    /// Credentials could not be had from where they are kept.
+    /// The credentials could not be loaded.
     #[error("no credentials for {host}: {cause}")]
     Credentials {
         /// The registry.
         host: Arc<str>,
-        /// What went wrong.
+        /// The cause.
         cause: String,
     },
-    /// Nobody there, no such name, or no way through.
+    /// The host does not respond, does not resolve, or has no route.
     #[error("{host} can't be reached{}", proxy_cause(source))]
     Unreachable {
-        /// Who.
+        /// The host.
         host: Arc<str>,
-        /// What the system says.
+        /// The system's error.
         #[source]
         source: Arc<io::Error>,
     },
-    /// No TLS connection: most often a certificate that is not believed.
+    /// The TLS handshake failed, most often because of an untrusted certificate.
     #[error("the identity of {host} can't be verified: {}", tls_advice(source))]
     Tls {
-        /// Who.
+        /// The host.
         host: Arc<str>,
-        /// What is wrong with it.
+        /// The TLS error.
         #[source]
         source: Arc<io::Error>,
     },
-    /// Too slow.
+    /// A timeout.
     #[error("{host} took longer than {limit:?} ({stage:?})")]
     Late {
-        /// Who.
+        /// The host.
         host: Arc<str>,
-        /// What was waited for.
+        /// The stage that timed out.
         stage: Stage,
-        /// For how long.
+        /// The time limit.
         limit: Duration,
     },
-    /// The connection ended too early, or what came is no HTTP.
+    /// The connection ended too early, or the response is not HTTP.
     #[error("the connection to {host} was interrupted")]
     Broken {
-        /// Who.
+        /// The host.
         host: Arc<str>,
-        /// What HTTP says.
+        /// The HTTP error.
         #[source]
         source: Arc<hyper::Error>,
     },
-    /// Not with these credentials, or there is none of that name: many registries say the same to both.
+    /// The credentials were rejected, or the name does not exist: many registries respond the same to both.
     #[error("{host} refuses ({status}): check the credentials and the name")]
     Denied {
-        /// Who.
+        /// The host.
         host: Arc<str>,
         /// 401 or 403.
         status: u16,
@@ -169,33 +170,33 @@ pub enum UpstreamError {
     /// Too many requests.
     #[error("{host} is rate-limiting requests")]
     Limited {
-        /// Who.
+        /// The host.
         host: Arc<str>,
-        /// For how long there is no use in asking, as far as it says.
+        /// The time to wait before retrying, if it states one.
         after: Option<Duration>,
     },
-    /// An error of its own.
+    /// A server error.
     #[error("{host} failed ({status})")]
     Failing {
-        /// Who.
+        /// The host.
         host: Arc<str>,
-        /// What it answered.
+        /// The response status.
         status: u16,
     },
-    /// It failed several times, and is left alone for a while.
+    /// The circuit breaker is open after repeated failures.
     #[error("{host} failed repeatedly: the next attempt is in {rest:?}")]
     Resting {
-        /// Who.
+        /// The host.
         host: Arc<str>,
-        /// How much longer.
+        /// The remaining pause.
         rest: Duration,
     },
-    /// It did what nobody may do. Trying again makes no sense.
+    /// The upstream committed a violation. Retrying is pointless.
     #[error("the response from {host} was rejected: {fault}")]
     Hostile {
-        /// Who.
+        /// The host.
         host: Arc<str>,
-        /// What it did.
+        /// The violation.
         fault: UpstreamViolation,
     },
 }
@@ -205,7 +206,7 @@ fn proxy_cause(error: &io::Error) -> String {
     ProxyFailure::of(error).map(|failure| format!(": {failure}")).unwrap_or_default()
 }
 
-/// Why a handshake failed, and what helps.
+/// Returns the reason that a handshake failed, with advice.
 fn tls_advice(error: &io::Error) -> &'static str {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         Some(rustls::Error::InvalidMessage(_)) => "it does not use TLS; give it an http:// URL",
@@ -220,7 +221,7 @@ fn tls_advice(error: &io::Error) -> &'static str {
 }
 
 impl UpstreamError {
-    /// What any client may be told: no host, address, file name or output of a credential helper.
+    /// A summary that is safe for any client: no host, address, file name or output of a credential helper.
     #[must_use]
     pub const fn summary(&self) -> &'static str {
         match self {
@@ -236,7 +237,7 @@ impl UpstreamError {
         }
     }
 
-    /// Whether it may be over in a moment: then another try, another upstream, or an older copy is what helps.
+    /// Whether the error is transient, so that a retry, another upstream or an older copy may help.
     #[must_use]
     pub const fn is_passing(&self) -> bool {
         match self {
@@ -254,7 +255,7 @@ impl UpstreamError {
         }
     }
 
-    /// How long there is no use in asking again, as far as that is known.
+    /// The time to wait before retrying, if known.
     #[must_use]
     pub const fn retry_after(&self) -> Option<Duration> {
         match self {
@@ -272,7 +273,7 @@ impl UpstreamError {
         }
     }
 
-    /// What the upstream did that it may not do, if that is the reason.
+    /// The upstream's violation, if that is the cause.
     #[must_use]
     pub const fn fault(&self) -> Option<&UpstreamViolation> {
         if let Self::Hostile { fault, .. } = self { Some(fault) } else { None }

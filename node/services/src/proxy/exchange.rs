@@ -1,4 +1,4 @@
-//! Single requests to a service that is no registry, over the same guarded connections.
+//! Single requests to a service that is not a registry, over the same guarded connections.
 
 use bytes::Bytes;
 use http::{Request, Response};
@@ -9,11 +9,11 @@ use super::place::RemoteUrl;
 use super::pool::{Question, Size};
 
 impl UpstreamClient {
-    /// Sends a request, whose URI is a path, and reads an answer of at most `most` bytes. No redirect is followed and no
-    /// login is added, so the request's headers reach this origin alone.
+    /// Sends a request, whose URI is a path, and reads a response of at most `most` bytes. No redirect is followed and
+    /// no login is added, so the request's headers reach this origin alone.
     ///
     /// # Errors
-    /// [`UpstreamError`]. Any status is an answer.
+    /// [`UpstreamError`]. No status counts as an error.
     pub async fn exchange(&self, request: Request<Bytes>, most: u64) -> Result<Response<Bytes>, UpstreamError> {
         let (head, body) = request.into_parts();
         let place = RemoteUrl::new(self.0.terms.origin.clone(), head.uri.to_string());

@@ -1,57 +1,57 @@
-//! What this node does against upstreams in other hands. No state here; a test leaves one out and shows what it is for.
+//! The safeguards against malicious upstreams. Tests disable one at a time to show what it prevents.
 
 /// One safeguard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Guard {
-    /// Tokens are asked for at the registry's own host, or at one that was named for it.
+    /// Tokens are requested only from the registry's own host, or from one configured for it.
     Realm,
-    /// Addresses that are not public are connected to only where that was configured.
+    /// Connections to non-public addresses are made only where configured.
     Address,
-    /// Credentials stay behind when a redirect leads to another host.
+    /// Credentials are not sent when a redirect leads to another host.
     Leak,
-    /// So many redirects are followed, and none twice.
+    /// Redirects are limited in number, and none is followed twice.
     Hops,
-    /// From HTTPS nobody is led to HTTP.
+    /// Redirects from HTTPS to HTTP are rejected.
     Downgrade,
     /// The path of a redirect has no dot segments.
     Traversal,
-    /// What was asked for by digest has that digest.
+    /// Content requested by digest has that digest.
     Digest,
-    /// The digest that is said of a manifest is its own.
+    /// A manifest matches its declared digest.
     Claim,
-    /// A body has the length that was said.
+    /// A body has its declared length.
     Length,
-    /// A body comes at some speed.
+    /// A body arrives at a minimum speed.
     Drip,
-    /// An answer begins in time.
+    /// A response begins in time.
     Answer,
     /// The next bytes of a body come in time.
     Stall,
     /// Headers are few and short.
     Headers,
-    /// A header that counts is said once.
+    /// A significant header has only one value.
     Twice,
-    /// A manifest is one, and of the type that is said.
+    /// A manifest is valid and has its declared type.
     Kind,
-    /// Small answers are small.
+    /// Small responses have a size limit.
     Size,
-    /// Nothing is unpacked, and what is packed is refused.
+    /// Nothing is decompressed, and encoded responses are rejected.
     Encoding,
-    /// A part of a blob is the part that was asked for.
+    /// A range of a blob is the requested one.
     Part,
-    /// Who says 401 again and again is believed.
+    /// Repeated 401 responses count as a denial.
     Asking,
-    /// A token that names no time is good for a minute.
+    /// A token without an expiry is valid for a minute.
     Expiry,
     /// A token fits into a header.
     Token,
-    /// The pages of a list go on, and end.
+    /// Pagination advances and ends.
     Pages,
-    /// Nobody makes this node wait as long as they like.
+    /// The waits that an upstream requests are capped.
     Wait,
 }
 
-/// Those an upstream is met with: all, but in a test.
+/// The enabled safeguards: all of them, except in tests.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Guards {
     left_out: &'static [Guard],

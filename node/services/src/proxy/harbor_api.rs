@@ -1,4 +1,4 @@
-//! What only Harbor's own API tells or does: repositories, labels, times of pushes, and new projects.
+//! Operations that only Harbor's own API offers: listing repositories, labels and push times, and creating projects.
 
 use std::collections::{BTreeMap, BTreeSet};
 

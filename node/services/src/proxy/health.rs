@@ -1,5 +1,5 @@
-//! Whether an upstream is asked at all: the circuit breaker, how long it wants to be left alone, and what it says is left
-//! of its rate limit. Pure; the times come from outside, and whoever asks the upstream owns the state.
+//! An upstream's health: the circuit breaker, its requested backoff, and its remaining rate limit. Pure; the caller
+//! supplies the times and owns the state.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -9,23 +9,23 @@ use protocol::Timestamp;
 
 use ground::workers::places::Party;
 
-/// So many failures in a row open the circuit.
+/// The consecutive failures that open the circuit.
 const FAILURES: u32 = 5;
-/// How long an upstream is left alone at first; twice as long each time it fails again.
+/// The first pause of an open circuit. It doubles with each further failure.
 const FIRST_REST: Duration = Duration::from_secs(5);
-/// And at most.
+/// The longest pause.
 const LONGEST_REST: Duration = Duration::from_secs(120);
-/// Nobody shuts this node out for longer by saying so.
+/// The longest backoff that an upstream can request.
 const LONGEST_LIMIT: Duration = Duration::from_secs(900);
 
-/// What an upstream says is left of its rate limit (Docker Hub's `ratelimit-limit` and `ratelimit-remaining`).
+/// An upstream's remaining rate limit (Docker Hub's `ratelimit-limit` and `ratelimit-remaining`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Allowance {
     /// Pulls within the window.
     pub limit: u64,
     /// Those that are left.
     pub remaining: u64,
-    /// The window, in seconds, when it is said.
+    /// The window in seconds, if stated.
     pub window: Option<u64>,
 }
 
@@ -43,19 +43,19 @@ impl Allowance {
     }
 }
 
-/// How an upstream does, as far as this node has seen.
+/// An upstream's health as this node has observed it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Health {
     failures: u32,
     rests: u32,
-    /// The party that had all of the failures. Others do not wait for the rest.
+    /// The tenant that had all of the failures. The pause does not apply to others.
     only: Option<Party>,
-    // Monotonic times until which nobody asks.
+    // The monotonic times until which no request is sent.
     resting: Option<Duration>,
     limited: Option<Duration>,
 }
 
-/// Why it is not asked now.
+/// The reason that requests are blocked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Closed {
     /// It failed too often.
@@ -65,7 +65,8 @@ pub(super) enum Closed {
 }
 
 impl Health {
-    /// Whether it may be asked now. When a rest is over one request goes first, and the others wait for how it ends.
+    /// Checks whether a request may be sent now. After a pause one probe goes first, and the others wait for its
+    /// outcome.
     pub(super) fn ask(&mut self, now: Duration, party: Party) -> Result<(), Closed> {
         if let Some(until) = self.limited {
             if now < until {
@@ -77,20 +78,20 @@ impl Health {
             if now < until {
                 return Err(Closed::Resting(until.saturating_sub(now)));
             }
-            // If the one that goes first never comes back, the next one goes after a first rest.
+            // If the probe never completes, the next one goes after the initial pause.
             self.resting = Some(now + FIRST_REST);
         }
         Ok(())
     }
 
-    /// It answered, whatever it said.
+    /// Records a response, whatever its content.
     pub(super) const fn answered(&mut self) {
         self.failures = 0;
         self.rests = 0;
         self.resting = None;
     }
 
-    /// It did not answer, or with an error of its own. `party`: the caller, if its request may be the cause.
+    /// Records a missing response or a server error. `party`: the caller, if its request may be the cause.
     pub(super) fn failed(&mut self, now: Duration, party: Option<Party>) {
         self.only = party.filter(|_| self.failures == 0 || self.only == party);
         self.failures = self.failures.saturating_add(1);
@@ -101,23 +102,23 @@ impl Health {
         }
     }
 
-    /// It wants to be left alone for so long.
+    /// Records a backoff that the upstream requested.
     pub(super) fn limit(&mut self, now: Duration, after: Duration) {
         self.limited = Some(now + after);
     }
 
-    /// Whether it is left alone at this time.
+    /// Whether requests are paused at this time.
     pub(super) fn is_resting(&self, now: Duration) -> bool {
         self.pause_left(now).is_some()
     }
 
-    /// For how much longer it is left alone.
+    /// The remaining pause.
     pub(super) fn pause_left(&self, now: Duration) -> Option<Duration> {
         self.resting.max(self.limited)?.checked_sub(now).filter(|left| !left.is_zero())
     }
 }
 
-/// How long an answer asks to be left alone: in seconds, or until a date. `capped`: no longer than anybody should.
+/// Parses a response's `Retry-After`, in seconds or as a date. `capped` applies the upper limit.
 pub(super) fn retry_after(headers: &HeaderMap, now: Timestamp, capped: bool) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     let after = if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {

@@ -1,5 +1,5 @@
-//! Programs that know a login, spoken with as Docker speaks with its credential helpers: `PROGRAM get`, the registry on its
-//! input, JSON on its output. A helper is bounded in time and output, and takes its children along when it is ended.
+//! Docker credential helpers: `PROGRAM get`, with the registry on its input and JSON on its output. A helper is bounded
+//! in time and output, and is killed together with its children.
 
 use std::io::{self, Read, Write};
 use std::os::unix::process::CommandExt;
@@ -14,18 +14,18 @@ use rustix::process::{Pid, Signal, kill_process_group};
 
 use ground::workers::TaskScope;
 
-/// How long a helper may take.
+/// The timeout of a helper.
 const TIME: Duration = Duration::from_secs(30);
-/// Most bytes it may say.
+/// The most bytes of its output.
 const MAX_OUTPUT: u64 = 64 * 1024;
 
-/// What a helper says about `server`; or, for people, why there is nothing.
+/// Returns a helper's output for `server`, or an error message for the user.
 pub(super) async fn get(program: &Path, server: &str, clock: &dyn Clock, scope: &TaskScope) -> Result<Vec<u8>, String> {
     let leash = Leash::default();
     let (program, server, held) = (program.to_owned(), server.to_owned(), Arc::clone(&leash.0));
     let shown = program.display().to_string();
     let said = scope.run_blocking("credential helper", move || run(&program, &server, &held));
-    // Whoever goes away meanwhile drops the leash, and that ends the helper.
+    // Cancelling the caller drops the guard, which kills the helper.
     let said = tokio::select! {
         biased;
         said = said => said.map_err(|lost| lost.to_string())?,
@@ -37,7 +37,7 @@ pub(super) async fn get(program: &Path, server: &str, clock: &dyn Clock, scope: 
 
 fn run(program: &Path, server: &str, held: &Mutex<Held>) -> io::Result<Vec<u8>> {
     let mut command = Command::new(program);
-    // A group of its own, so that what it starts ends with it.
+    // Its own process group, so that its children are killed with it.
     command.arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).process_group(0);
     let mut child = command.spawn()?;
     hold(held, Held::Running(Pid::from_child(&child)));
@@ -49,7 +49,7 @@ fn run(program: &Path, server: &str, held: &Mutex<Held>) -> io::Result<Vec<u8>> 
 
 fn talk(child: &mut Child, server: &str) -> io::Result<Vec<u8>> {
     if let Some(mut input) = child.stdin.take() {
-        // One that knows the answer without the question is right, too.
+        // A helper may respond without reading its input.
         let _ = writeln!(input, "{server}");
     }
     let mut said = Vec::new();
@@ -59,7 +59,7 @@ fn talk(child: &mut Child, server: &str) -> io::Result<Vec<u8>> {
     Ok(said)
 }
 
-/// What is known of the process. Its id is its own until it was waited for, and nobody signals it after that.
+/// The state of the process. Its id is valid until it is reaped, and it is not signalled after that.
 #[derive(Clone, Copy, Debug, Default)]
 enum Held {
     #[default]
@@ -68,11 +68,11 @@ enum Held {
     Over,
 }
 
-/// Takes note of how the process is now, and ends what ran before and is to run no longer.
+/// Records the state of the process, and kills it if it should no longer run.
 fn hold(held: &Mutex<Held>, now: Held) {
     let mut held = held.lock().unwrap_or_else(PoisonError::into_inner);
     let end = match (*held, now) {
-        // The first: it was given up before it began.
+        // In the first case it was cancelled before it started.
         (Held::Over, Held::Running(child)) | (Held::Running(child), Held::Over) => Some(child),
         (_, _) => None,
     };
@@ -82,7 +82,7 @@ fn hold(held: &Mutex<Held>, now: Held) {
     *held = if matches!(*held, Held::Over) { Held::Over } else { now };
 }
 
-/// Ends the helper when it is dropped.
+/// A guard that kills the helper on drop.
 #[derive(Default)]
 struct Leash(Arc<Mutex<Held>>);
 
@@ -123,7 +123,7 @@ mod tests {
         let (dir, scope, clock) = (Scratch::new(), TaskScope::new(), Hand::new());
         let endless = script(&dir, "while :; do echo yyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyy; done");
         assert!(soon(get(&endless, "registry.test", &clock, &scope)).await.unwrap_err().contains("more than"));
-        // What it started holds its output open, too.
+        // Its child holds the output open too.
         let mark = dir.path("started");
         let stuck = script(&dir, &format!("sleep 1000 & echo $! > {0}.new; mv {0}.new {0}; wait", mark.display()));
         let asked = get(&stuck, "registry.test", &clock, &scope);

@@ -1,8 +1,8 @@
-//! Upstreams in other hands. [`Evil`] speaks raw bytes over loopback and keeps to no rule; each guard is shown to be what
-//! stops it, by a test that leaves it out.
+//! Tests against malicious upstreams. [`Evil`] sends raw bytes over loopback and follows no rules. For each guard, a
+//! test that disables it shows that it stops the attack.
 //!
-//! All hosts of these tests are one server: names mean what [`Town`] says, and every address is connected to on loopback,
-//! whatever it is. So nothing here asks anybody else, and what a request would have reached is known from its `Host`.
+//! All hosts of these tests are one server: [`Town`] resolves the names, and every connection goes to loopback,
+//! whatever its address. So no request leaves the machine, and its `Host` shows where it would have gone.
 
 mod blobs;
 mod credentials;
@@ -38,10 +38,10 @@ const HOSTS: [(&str, &[[u8; 4]]); 4] = [
     ("mixed.test", &[[169, 254, 169, 254], [93, 184, 215, 16]]),
 ];
 
-/// A request as it came.
+/// A received request.
 #[derive(Clone, Debug)]
 pub(crate) struct Asked {
-    /// How many came before it.
+    /// The number of earlier requests.
     pub(crate) number: usize,
     /// `GET /v2/…`.
     line: String,
@@ -64,22 +64,22 @@ impl Asked {
     }
 }
 
-/// What the server does next.
+/// The server's next action.
 pub(crate) enum Act {
     Say(Vec<u8>),
-    /// Until a permit is there.
+    /// Waits for a permit.
     Wait(Arc<Semaphore>),
-    /// These bytes, for each permit once.
+    /// Sends these bytes once for each permit.
     Each(Arc<Semaphore>, Vec<u8>),
-    /// These bytes until nobody takes them any more.
+    /// Sends these bytes until the client stops reading.
     Forever(Vec<u8>),
     /// Ends the connection as a crash would.
     Reset,
-    /// Ends it politely.
+    /// Closes the connection cleanly.
     Close,
 }
 
-/// An answer as it should be.
+/// A well-formed response.
 pub(crate) fn answer(status: u16, headers: &[(&str, &str)], body: impl AsRef<[u8]>) -> Vec<Act> {
     let body = body.as_ref();
     let mut bytes = head(status, headers);
@@ -89,7 +89,7 @@ pub(crate) fn answer(status: u16, headers: &[(&str, &str)], body: impl AsRef<[u8
     vec![Act::Say(bytes)]
 }
 
-/// The head of an answer alone.
+/// A response head without a body.
 pub(crate) fn head(status: u16, headers: &[(&str, &str)]) -> Vec<u8> {
     let headers: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
     format!("HTTP/1.1 {status} Whatever\r\n{headers}\r\n").into_bytes()
@@ -99,7 +99,7 @@ pub(crate) const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 pub(crate) const MANIFEST: &str =
     r#"{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[]}"#;
 
-/// A manifest as it should come.
+/// A well-formed manifest response.
 pub(crate) fn index(body: &str) -> Vec<Act> {
     let digest = Digest::sha256(body.as_bytes()).to_string();
     answer(200, &[("content-type", INDEX), ("docker-content-digest", &digest), ("etag", "\"one\"")], body)
@@ -138,7 +138,7 @@ impl Entropy for Zeros {
     }
 }
 
-/// A server that does as a test says.
+/// A scripted server.
 pub(crate) struct Evil {
     pub(crate) clock: Hand,
     town: Town,
@@ -218,7 +218,7 @@ async fn listen(
     }
 }
 
-/// Serves one connection; gives it back when it is to be reset.
+/// Serves one connection, and returns it if it is to be reset.
 async fn serve<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, play: &Play, asked: &Mutex<Vec<Asked>>) -> Option<S> {
     while let Some(request) = read(&mut stream, asked).await {
         for act in play(&request) {
@@ -253,7 +253,7 @@ async fn serve<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, play: &Play, as
     None
 }
 
-/// The next request of a connection, written down.
+/// Reads and records the next request of a connection.
 async fn read(stream: &mut (impl AsyncRead + Unpin), asked: &Mutex<Vec<Asked>>) -> Option<Asked> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -280,7 +280,7 @@ fn latest() -> Reference {
     "latest".parse().unwrap()
 }
 
-/// The bytes of a manifest, or why there are none.
+/// Pulls a manifest.
 async fn pulled(upstream: &UpstreamClient, reference: &Reference) -> Result<VerifiedManifest, UpstreamError> {
     match soon(upstream.manifest(&repository(), reference, None)).await? {
         ManifestAnswer::Here(here) => Ok(here),
@@ -288,12 +288,12 @@ async fn pulled(upstream: &UpstreamClient, reference: &Reference) -> Result<Veri
     }
 }
 
-/// What an upstream is found out to have done.
+/// Returns the violation that a request failed with.
 fn fault<T: fmt::Debug>(outcome: Result<T, UpstreamError>) -> UpstreamViolation {
     outcome.unwrap_err().fault().expect("a fault").clone()
 }
 
-/// All of a blob.
+/// Reads a whole blob.
 async fn all(mut incoming: UpstreamBlobStream) -> Result<Vec<u8>, UpstreamError> {
     let mut all = Vec::new();
     while let Some(bytes) = soon(incoming.next()).await? {

@@ -1,8 +1,8 @@
-//! Who this node is at one upstream: the login as configured, from a file, or from a helper. Owns the login that was read
-//! last, in memory, for a short while: so a rotated secret is taken up without a restart.
+//! This node's login at one upstream: configured directly, read from a file, or from a helper. The last login is cached
+//! in memory only briefly, so a rotated secret is picked up without a restart.
 //!
-//! Here alone it is decided where a login may go. Whoever wants it says for which place; it is given for the registry it was
-//! meant for (scheme, host, port) and for hosts that give out tokens for that one, whatever file or store it came from.
+//! Only this module decides where a login may be sent. Callers name the destination, and get the login only for its own
+//! registry (scheme, host, port) and that registry's token services, whatever file or store it came from.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,16 +26,16 @@ use ground::workers::TaskScope;
 
 /// Largest file of credentials.
 const MAX_FILE: u64 = 256 * 1024;
-/// How long what a file says is believed without looking again.
+/// The time for which a file's login is cached.
 const FILE_TIME: Duration = Duration::from_secs(10);
-/// And what a helper says: it may ask somebody far away.
+/// The same for a helper, which may call a remote service.
 const HELPER_TIME: Duration = Duration::from_secs(300);
-/// After a refusal a file is looked at again each time, and a helper asked no more often than this.
+/// After a rejection a file is reread each time, and a helper is run at most once in this time.
 const REFUSED_TIME: Duration = Duration::from_secs(5);
 /// The name that helpers give an identity token.
 const TOKEN: &str = "<token>";
 
-/// Where the login of one upstream is kept.
+/// The source of one upstream's login.
 pub(super) struct Keyring {
     source: UpstreamCredentials,
     origin: RemoteOrigin,
@@ -59,15 +59,15 @@ enum Account {
     Aws(AwsSigner),
 }
 
-/// A login as it was found, and whether what it was found in says that it is for this registry.
+/// A login that was found, and how its source names this registry.
 type Found = Option<(Login, Named)>;
 
-/// How a file or a helper speaks of the registry that a login is for.
+/// The way in which a file or a helper names the registry that a login is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Named {
     /// With scheme, host and port.
     Whole,
-    /// By its host and port alone: nobody meant that the secret may go there in the clear.
+    /// By host and port alone, which does not allow sending the secret in the clear.
     Host,
     /// Not at all.
     No,
@@ -82,8 +82,8 @@ impl Keyring {
         Self { source: credentials, origin, given_for, realms, guards, fs, clock, scope, last: Mutex::default(), ecr }
     }
 
-    /// Whether a place may hear who this node is: the registry, its host at another port, a host that was allowed to give out
-    /// tokens for it. Never in the clear what was meant for TLS.
+    /// Whether an origin may receive the login: the registry, its host at another port, or an allowed token service. A
+    /// login meant for TLS is never sent in the clear.
     pub(super) fn is_for(&self, place: &RemoteOrigin) -> bool {
         let with_port = place.with_port();
         // A realm without a port stands for every port of its host.
@@ -94,12 +94,12 @@ impl Keyring {
         (is_known || !self.guards.has(Guard::Realm)) && !self.is_downgrade(place)
     }
 
-    /// Whether a place is asked in the clear though the registry is not.
+    /// Whether an origin is unencrypted although the registry uses TLS.
     pub(super) fn is_downgrade(&self, place: &RemoteOrigin) -> bool {
         self.guards.has(Guard::Downgrade) && self.origin.is_secure() && !place.is_secure()
     }
 
-    /// The login to show at a place now; `refused` when the one before was not taken. `None`: anonymous.
+    /// Returns the login to present at an origin; `None`: anonymous. `refused`: the previous one was rejected.
     pub(super) async fn login(&self, place: &RemoteOrigin, refused: bool) -> Result<Option<Login>, UpstreamError> {
         if !self.is_for(place) {
             return Ok(None);
@@ -133,7 +133,7 @@ impl Keyring {
             UpstreamCredentials::Helper(_) => (HELPER_TIME, REFUSED_TIME),
         };
         let time = if refused { after_refusal } else { usual };
-        // Held while it is read: who comes meanwhile gets the same.
+        // Held during the read, so that concurrent callers share its result.
         let mut last = self.last.lock().await;
         let now = self.clock.monotonic();
         if let Some((at, account)) = &*last
@@ -191,7 +191,7 @@ impl Keyring {
         };
         let said = helper::get(program, &asked, &*self.clock, &self.scope).await?;
         let said: Said = serde_json::from_slice(&said).map_err(|_| {
-            // Helpers say what is wrong where the answer should be; it may hold a secret, so it is not repeated.
+            // Helpers print errors to the same output. It may hold a secret, so it is not echoed.
             format!("{} has no login for {asked}", program.display())
         })?;
         let is_named = said.server.is_some_and(|server| is_for(&server, &self.origin));
@@ -204,7 +204,7 @@ impl Keyring {
 struct Said {
     username: String,
     secret: String,
-    /// For which registry, where a helper says so.
+    /// The registry that it is for, if the helper states one.
     #[serde(rename = "ServerURL")]
     server: Option<String>,
 }
@@ -284,7 +284,7 @@ fn parse(text: &str, origin: &RemoteOrigin) -> Result<Found, &'static str> {
     if let (Some(name), Some(secret)) = (entry.username, entry.password) {
         return Ok(Some((Login::Password { name, secret }, named)));
     }
-    // Docker leaves an empty entry where a credential store has the secret: nobody is logged in by this file.
+    // Docker leaves an empty entry where a credential store has the secret, so this file has no login.
     let Some(auth) = entry.auth else { return Ok(None) };
     let pair = BASE64_STANDARD.decode(auth.reveal()).ok().and_then(|pair| String::from_utf8(pair).ok());
     let pair = pair.ok_or("its auth for this registry can't be read")?;

@@ -1,4 +1,4 @@
-//! Manifests of an upstream: what a tag stands for, and the bytes, held against their digest.
+//! Manifests of an upstream: resolving tags, and fetching and verifying the bytes.
 
 use std::sync::Arc;
 
@@ -20,17 +20,17 @@ use super::{Inner, UpstreamClient};
 
 /// Longest validator that is kept.
 const MAX_VALIDATOR: usize = 256;
-/// Above this a manifest is hashed and read where that holds up nobody.
+/// Larger manifests are hashed and parsed off the async threads.
 const LARGE: usize = 256 * 1024;
 /// The header that names a manifest.
 const DIGEST: &str = "docker-content-digest";
-/// What this registry stores, the general before the particular.
+/// The manifest types that this registry stores, the general before the particular.
 const KINDS: HeaderValue = HeaderValue::from_static(
     "application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, \
      application/vnd.oci.image.manifest.v1+json, application/vnd.docker.distribution.manifest.v2+json",
 );
 
-/// By what an upstream recognises the version it gave: sent back to it, they save the bytes.
+/// The cache validators of a response, sent back in a conditional request to save the download.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Validators {
     /// Its `ETag`.
@@ -56,48 +56,48 @@ impl Validators {
     }
 }
 
-/// A manifest as an upstream describes it. Its digest is the upstream's word until the bytes were seen.
+/// A manifest as an upstream describes it. Its digest is unverified until the bytes are fetched.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Described {
     /// Its digest.
     pub digest: Digest,
-    /// What it is.
+    /// Its media type.
     pub media_type: MediaType,
     /// Its length in bytes.
     pub size: u64,
-    /// For asking again.
+    /// The validators for a conditional request.
     pub validators: Validators,
 }
 
-/// A manifest that was held against its digest.
+/// A manifest that was verified against its digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedManifest {
     /// Its exact bytes, no more than [`MAX_BYTES`].
     pub bytes: Bytes,
     /// Their digest.
     pub digest: Digest,
-    /// What it is.
+    /// Its media type.
     pub media_type: MediaType,
-    /// For asking again.
+    /// The validators for a conditional request.
     pub validators: Validators,
 }
 
-/// What an upstream says to the question for a manifest.
+/// An upstream's response to a manifest request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ManifestAnswer {
-    /// It is still the one that is known.
+    /// The known manifest is still current.
     NotModified,
-    /// This is it.
+    /// The manifest.
     Here(VerifiedManifest),
     /// There is none.
     Absent,
 }
 
 impl UpstreamClient {
-    /// What a reference stands for, without the bytes: one cheap request, as a rule. `None`: there is no such manifest.
+    /// Resolves a reference without the bytes, usually in one cheap request. `None`: there is no such manifest.
     ///
     /// # Errors
-    /// [`UpstreamError`]. Many registries refuse ([`UpstreamError::Denied`]) what does not exist.
+    /// [`UpstreamError`]. Many registries return [`UpstreamError::Denied`] for what does not exist.
     pub async fn head(
         &self,
         repository: &RemoteName,
@@ -110,7 +110,7 @@ impl UpstreamClient {
         let described = match answer.status().as_u16() {
             200 => described(&answer, reference)?.map(Some),
             404 => Some(None),
-            // Some know no HEAD.
+            // Some registries do not support HEAD.
             405 | 501 => None,
             status => return Err(answer.fault(UpstreamViolation::Status(status))),
         };
@@ -118,7 +118,7 @@ impl UpstreamClient {
         if let Some(described) = described {
             return Ok(described);
         }
-        // Whoever does not say what it is has to show it.
+        // Without a full description, fetch the manifest itself.
         Ok(match self.manifest(repository, reference, None).await? {
             ManifestAnswer::Here(VerifiedManifest { bytes, digest, media_type, validators }) => {
                 Some(Described { digest, media_type, size: bytes.len() as u64, validators })
@@ -127,8 +127,8 @@ impl UpstreamClient {
         })
     }
 
-    /// A manifest, held against the digest it was asked for by, or against the one the upstream says. With `known`, the
-    /// bytes come only when they have changed.
+    /// Fetches a manifest, and verifies it against the requested digest or the one that the upstream declares. With
+    /// `known`, the bytes are sent only if they have changed.
     pub async fn manifest(
         &self,
         repository: &RemoteName,
@@ -155,7 +155,7 @@ impl UpstreamClient {
     }
 }
 
-/// What the head of an answer says of a manifest, when it says all of it.
+/// Describes a manifest from the response headers, if they are complete.
 fn described(answer: &Answer, reference: &Reference) -> Result<Option<Described>, UpstreamError> {
     let digest = match reference {
         Reference::Digest(digest) => Some(*digest),
@@ -170,7 +170,7 @@ fn described(answer: &Answer, reference: &Reference) -> Result<Option<Described>
     Ok(Some(Described { digest, media_type, size, validators: Validators::read(&answer.head.headers) }))
 }
 
-/// The digest the upstream says.
+/// The digest that the upstream declares.
 fn claimed(answer: &Answer) -> Result<Option<Digest>, UpstreamError> {
     let Some(text) = answer.header(DIGEST)? else { return Ok(None) };
     text.parse().map(Some).map_err(|_| answer.fault(UpstreamViolation::Unreadable(DIGEST)))
@@ -198,7 +198,7 @@ impl Inner {
     }
 }
 
-/// The digest of a manifest and what it is, when it is what it should be.
+/// Validates a manifest, and returns its digest and media type.
 fn judge(
     origin: &RemoteOrigin,
     body: &[u8],

@@ -88,14 +88,14 @@ use keyring::Keyring;
 use pool::Pool;
 use tokens::Tokens;
 
-/// What an upstream needs of the world.
+/// The environment that an upstream client needs.
 #[derive(Clone, Debug)]
 pub struct UpstreamSeams {
-    /// Time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Randomness, for pauses that are not everybody's.
+    /// Randomness for retry jitter.
     pub entropy: Arc<dyn Entropy>,
-    /// Where files of credentials are.
+    /// The file system with the credential files.
     pub fs: Arc<dyn FileSystem>,
     /// Names and connections.
     pub network: Arc<dyn Network>,
@@ -122,32 +122,32 @@ struct Inner {
     last_error: Mutex<Option<UpstreamError>>,
 }
 
-/// How an upstream does and what it cost so far: for metrics and for people.
+/// An upstream's health and usage, for metrics and for users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UpstreamStatistics {
     /// Requests sent, those for tokens included.
     pub requests: u64,
-    /// Bytes of bodies that came.
+    /// Body bytes received.
     pub bytes: u64,
-    /// Requests that got no answer, or an error of its own.
+    /// Requests that got no response, or a server error.
     pub failures: u64,
-    /// Whether it is left alone for now.
+    /// Whether requests are paused.
     pub resting: bool,
-    /// What it says is left of its rate limit.
+    /// Its remaining rate limit, as it reports it.
     pub allowance: Option<Allowance>,
     /// Connections in use.
     pub connections: u64,
     /// Requests that had to wait: for a connection, or by the limit of requests.
     pub waits: u64,
-    /// How long, all together.
+    /// The total time that they waited.
     pub waited: Duration,
 }
 
 impl UpstreamClient {
-    /// An upstream under these terms. Nothing is connected to yet; the system's certificates are read.
+    /// Creates a client with this configuration. Reads the system's certificates, but does not connect yet.
     ///
     /// # Errors
-    /// [`UpstreamError::Terms`] when the certificates of the terms can't be used.
+    /// [`UpstreamError::Terms`] if the configured certificates can't be used.
     pub fn new(terms: UpstreamTerms, seams: UpstreamSeams) -> Result<Self, UpstreamError> {
         Self::guarded(terms, seams, Guards::default())
     }
@@ -180,25 +180,25 @@ impl UpstreamClient {
         Self(self.0, party)
     }
 
-    /// Why the last request failed; `None`: it was answered, or there was none.
+    /// The error of the last request; `None` if it got a response, or there was none.
     #[must_use]
     pub fn last_error(&self) -> Option<UpstreamError> {
         self.0.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// For how much longer it is left alone, after failures or at its own request.
+    /// The remaining pause, after failures or at the upstream's request.
     #[must_use]
     pub fn pause_left(&self) -> Option<Duration> {
         self.0.health.lock().unwrap_or_else(PoisonError::into_inner).pause_left(self.0.seams.clock.monotonic())
     }
 
-    /// The terms it was made with.
+    /// The client's configuration.
     #[must_use]
     pub fn terms(&self) -> &UpstreamTerms {
         &self.0.terms
     }
 
-    /// How it does.
+    /// The upstream's health and usage.
     #[must_use]
     pub fn standing(&self) -> UpstreamStatistics {
         let inner = &*self.0;

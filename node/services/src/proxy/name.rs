@@ -1,7 +1,8 @@
-//! What a repository is called at an upstream.
+//! Repository names at an upstream.
 //!
-//! The grammar is that of [`protocol::RepositoryName`], but the first component is no project of ours, and one is enough:
-//! `pause` is a repository of registry.k8s.io. Such a name stands in paths of requests, so nothing else can be one.
+//! The grammar is that of [`protocol::RepositoryName`], but the first component is not one of our projects, and one
+//! component is enough: `pause` is a repository of registry.k8s.io. These names go into request paths, so nothing else
+//! is accepted.
 
 use std::fmt;
 use std::str::FromStr;
@@ -21,7 +22,7 @@ impl RemoteName {
         &self.0
     }
 
-    /// Whether it has one component, as Docker Hub's own images are called by everybody.
+    /// Whether it has one component, like the common names of Docker Hub's official images.
     #[must_use]
     pub fn is_short(&self) -> bool {
         !self.0.contains('/')

@@ -1,4 +1,4 @@
-//! The body of a request: bytes in memory, or pieces that are handed over while it is sent.
+//! The body of a request: bytes in memory, or chunks streamed while it is sent.
 
 use std::io;
 use std::pin::Pin;
@@ -20,7 +20,8 @@ impl Outgoing {
         Self { left: bytes.len() as u64, first: bytes, more: None }
     }
 
-    /// A body of `length` bytes, and where to put them. One piece waits at most, so the sender goes at the pace of the line.
+    /// Creates a body of `length` bytes, and the sender for its chunks. At most one chunk is buffered, so the link
+    /// paces the sender.
     pub(super) fn streamed(length: u64) -> (mpsc::Sender<Bytes>, Self) {
         let (sender, more) = mpsc::channel(1);
         (sender, Self { first: Bytes::new(), more: Some(more), left: length })

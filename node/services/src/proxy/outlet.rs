@@ -23,7 +23,7 @@ use super::terms::UpstreamTerms;
 use super::within::within;
 use super::{UpstreamClient, UpstreamSeams};
 
-/// How long a receiver may take to answer, or to take bytes.
+/// The timeout for a receiver to respond, or to accept bytes.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 /// The URL of a webhook.
@@ -149,8 +149,8 @@ impl LogConnection {
         sent.map_err(|error| unreachable(origin, error))
     }
 
-    /// Waits until the server's machine has acknowledged all bytes, and looks for that at this interval. A connection over
-    /// a dead link stays open for minutes.
+    /// Waits until the server's machine has acknowledged all bytes, polling at this interval. A connection over a dead
+    /// link stays open for minutes.
     ///
     /// # Errors
     /// [`UpstreamError`] if the connection ends, or nothing is acknowledged for a long time.

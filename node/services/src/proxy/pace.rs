@@ -1,16 +1,16 @@
-//! How fast something is used: so many requests, so many bytes in a time. Pure; whoever paces owns the state.
+//! Rate limiting of requests or bytes. Pure; the caller owns the state.
 
 use std::time::Duration;
 
-/// What may go at once after a rest: what comes in this time, and one at least.
+/// The burst after an idle period: the allowance of this time, and at least one unit.
 const BURST: Duration = Duration::from_secs(1);
 
-/// A pace that is kept by waiting: whatever is taken is paid for by who takes it and by those who come next, in this order.
+/// A rate limit enforced by waiting. Each use delays its own caller and the following ones, in order.
 #[derive(Clone, Copy, Debug)]
 pub struct UpstreamThrottle {
     most: u64,
     period: Duration,
-    // Monotonic time at which all that was taken is paid for.
+    // The monotonic time at which all use so far is paid for.
     paid: Duration,
 }
 
@@ -26,7 +26,7 @@ impl UpstreamThrottle {
         Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
-    /// Takes so many, and says how long to wait for it.
+    /// Takes `count` units, and returns the time to wait for them.
     pub fn take(&mut self, now: Duration, count: u64) -> Duration {
         if self.most == 0 {
             return Duration::ZERO;
@@ -36,7 +36,7 @@ impl UpstreamThrottle {
         self.paid.saturating_sub(now)
     }
 
-    /// As [`UpstreamThrottle::take`], unless one would have to wait longer than this: then nothing is taken.
+    /// As [`UpstreamThrottle::take`], but takes nothing if the wait would exceed `longest`.
     pub fn take_within(&mut self, now: Duration, count: u64, longest: Duration) -> Option<Duration> {
         let mut next = *self;
         let wait = next.take(now, count);

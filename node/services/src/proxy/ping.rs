@@ -1,4 +1,4 @@
-//! Whether an upstream answers, and takes what this node shows.
+//! The check that an upstream responds and accepts this node's credentials.
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -29,8 +29,8 @@ async fn check_registry(answer: Answer) -> Result<(), UpstreamError> {
 }
 
 impl UpstreamClient {
-    /// Asks what every registry answers to who may come in at all. Who has no login there is content with a registry that wants
-    /// one: many give nobody a token that is for nothing, and content to everybody.
+    /// Requests the base endpoint that every registry serves to authenticated clients. Without a login, a challenge
+    /// counts as success: many registries issue no token without a scope, yet serve content to everybody.
     pub async fn ping(&self) -> Result<(), UpstreamError> {
         let inner = &*self.0;
         let mut place = RemoteUrl::new(inner.terms.origin.clone(), "/v2/".into());
@@ -51,7 +51,7 @@ impl UpstreamClient {
                 }
                 401 if !is_asked && inner.tokens.challenged_by(&answer.head.headers, is_home)? => {
                     answer.leave().await;
-                    // What another registry asks for is asked of nobody who is to be known there.
+                    // The login is never presented for another registry's challenge.
                     if !is_home || inner.tokens.is_anonymous().await? {
                         return Ok(());
                     }

@@ -1,5 +1,5 @@
-//! Where requests go: [`RemoteOrigin`] (scheme, host, port), [`RemoteUrl`] (an origin and a path), and where a redirect
-//! leads from there. Pure: what a name resolves to is looked at when it is connected to.
+//! Request targets: [`RemoteOrigin`] (scheme, host, port), [`RemoteUrl`] (an origin and a path), and the resolution of
+//! redirects. Pure: a name's addresses are checked when connecting.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -14,7 +14,7 @@ use super::error::UpstreamViolation;
 /// Longest address that is followed. Signed links to object stores have about a thousand characters.
 const MAX_LOCATION: usize = 8192;
 
-/// A scheme, a host and a port: what credentials are for.
+/// A scheme, a host and a port: the unit to which credentials are bound.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RemoteOrigin {
     secure: bool,
@@ -23,13 +23,13 @@ pub struct RemoteOrigin {
     port: u16,
 }
 
-/// The text is no address of a registry.
+/// The text is not a registry address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a registry address must be https://HOST, http://HOST or HOST, with an optional :PORT and no path")]
 pub struct RemoteOriginError;
 
 impl RemoteOrigin {
-    /// Whether TLS is spoken there.
+    /// Whether it uses TLS.
     #[must_use]
     pub const fn is_secure(&self) -> bool {
         self.secure
@@ -52,7 +52,7 @@ impl RemoteOrigin {
         self.host.parse().ok()
     }
 
-    /// What `Host` says: the port only when it is not the scheme's own.
+    /// The value of `Host`, with the port only if it is not the scheme's default.
     pub(super) fn authority(&self) -> String {
         let usual = if self.secure { 443 } else { 80 };
         if self.port == usual { bracketed(&self.host) } else { self.with_port() }
@@ -78,7 +78,7 @@ impl RemoteOrigin {
         let host = authority.host().trim_start_matches('[').trim_end_matches(']').trim_end_matches('.');
         let port = match authority.port() {
             Some(port) => port.as_str().parse().ok().filter(|port| *port != 0)?,
-            // Something stands behind the host, and it is no port.
+            // The host is followed by something that is not a port.
             None if authority.as_str().len() != authority.host().len() => return None,
             None => {
                 if secure {
@@ -121,7 +121,7 @@ impl fmt::Debug for RemoteOrigin {
     }
 }
 
-/// What one request is for.
+/// The target of one request.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RemoteUrl {
     pub(super) origin: RemoteOrigin,
@@ -145,7 +145,7 @@ impl RemoteUrl {
         Some(Self::new(RemoteOrigin::of(&uri)?, path))
     }
 
-    /// Where `location` leads from here (RFC 3986 section 5.2, without dot segments: those are nobody's to send).
+    /// Resolves `location` against this URL (RFC 3986 section 5.2, without dot segments, which servers must not send).
     pub(super) fn follow(&self, location: &str) -> Result<Self, UpstreamViolation> {
         let location = location.split('#').next().unwrap_or_default();
         let absolute = if location.starts_with("//") {
@@ -165,7 +165,7 @@ impl RemoteUrl {
         Self::parse(&absolute).ok_or(UpstreamViolation::Redirect)
     }
 
-    /// Whether the path climbs, however that is written.
+    /// Whether the path traverses upwards, in any encoding.
     pub(super) fn climbs(&self) -> bool {
         let path = self.path.split('?').next().unwrap_or_default().to_ascii_lowercase();
         // Some decode twice.
@@ -188,7 +188,7 @@ impl fmt::Debug for RemoteUrl {
     }
 }
 
-/// Appends `value` so that it is one value of a query, whatever it holds.
+/// Appends `value`, percent-encoded as one query value.
 pub(super) fn encode(out: &mut String, value: &str) {
     const HEX: &[u8; 16] = b"0123456789ABCDEF";
     for byte in value.bytes() {

@@ -1,5 +1,5 @@
-//! The connections of one upstream: how many are in use, which are kept for the next request, and one request with its
-//! answer. Owns the idle connections; nothing here outlives the process.
+//! The connection pool of one upstream: the limit on connections in use, idle connections, and single requests. Owns
+//! the idle connections; nothing is persisted.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,12 +28,12 @@ use ground::workers::places::WorkSlot;
 /// Most idle connections, all origins together, and how long they are kept.
 const MAX_IDLE: usize = 8;
 const IDLE_TIME: Duration = Duration::from_secs(30);
-/// What is read of an answer nobody wants, so that its connection can be used again.
+/// The most bytes drained from an unwanted response, so that its connection can be reused.
 const LEFTOVER: u64 = 16 * 1024;
-/// What upstreams are told about this node.
+/// The `User-Agent` sent to upstreams.
 const AGENT: HeaderValue = HeaderValue::from_static(concat!("portolan/", env!("CARGO_PKG_VERSION")));
 
-/// What an answer is for: each kind has connections of its own.
+/// The size class of a response. Each class has its own connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Size {
     /// Manifests, tokens, lists.
@@ -51,7 +51,7 @@ pub(super) struct Question {
     pub(super) size: Size,
 }
 
-/// All connections under the terms of one upstream.
+/// All connections of one upstream.
 pub(super) struct Pool {
     dial: Dial,
     clock: Arc<dyn Clock>,
@@ -69,24 +69,24 @@ pub(super) struct Pool {
     pub(super) waited: AtomicU64,
 }
 
-/// The head of an answer, and its body on the way.
+/// A response head, with its pending body.
 pub(super) struct Answer {
     pub(super) head: response::Parts,
     pub(super) body: Body,
 }
 
-/// A body on its way, with the connection it comes over.
+/// A streaming body, with its connection.
 pub(super) struct Body {
     incoming: Incoming,
     connection: Option<Connection>,
     pub(super) origin: RemoteOrigin,
     pool: Arc<Pool>,
     _turn: OwnedSemaphorePermit,
-    /// Its party's turn, which lasts as long as the body.
+    /// Its tenant's slot, held as long as the body.
     pub(super) party_turn: Option<WorkSlot>,
 }
 
-/// The connections for small answers, and those for blobs.
+/// Splits the connection limit between small responses and blobs.
 pub(super) fn split_connections(limits: &Limits) -> (usize, usize) {
     let all = limits.connections.clamp(2, 1024);
     let small = (all / 4).max(1);
@@ -119,7 +119,7 @@ impl Pool {
         })
     }
 
-    /// Sends a question to a place and gives back the head of the answer.
+    /// Sends a request, and returns the response head.
     pub(super) async fn ask(self: &Arc<Self>, to: &RemoteUrl, question: &Question) -> Result<Answer, UpstreamError> {
         let turn = self.turn(to, question.size).await?;
         let request = request(to, question)?;
@@ -131,7 +131,7 @@ impl Pool {
             if !connection.is_fresh().await {
                 continue;
             }
-            // It may have been given up in this very moment; then another one is asked the same.
+            // The server may just have closed it; then the request is repeated on another connection.
             if let Ok(answer) = self.answered(to, &mut connection, request.clone(), limit).await? {
                 return self.begun(to, turn, connection, answer);
             }
@@ -158,7 +158,7 @@ impl Pool {
         self.begun(to, turn, connection, answer)
     }
 
-    /// Waits for one of the connections. Few wait here: parties have taken turns before (`turns`).
+    /// Waits for a connection. Few wait here, because tenants have already queued (`turns`).
     async fn turn(&self, to: &RemoteUrl, size: Size) -> Result<OwnedSemaphorePermit, UpstreamError> {
         let (turns, limit) = match size {
             Size::Small => (&self.small, self.patience.turn),
@@ -219,7 +219,7 @@ impl Pool {
         })
     }
 
-    /// An idle connection there, the one used last.
+    /// Takes the most recently used idle connection to an origin.
     fn rested(&self, origin: &RemoteOrigin) -> Option<Connection> {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let connection = idle.get_mut(origin).and_then(Vec::pop);
@@ -227,7 +227,7 @@ impl Pool {
         connection
     }
 
-    /// Keeps a connection for the next request, and sees to it that it does not stay for ever.
+    /// Keeps a connection for the next request, and schedules its expiry.
     fn rest(self: &Arc<Self>, origin: &RemoteOrigin, mut connection: Connection) {
         connection.used = self.clock.monotonic();
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
@@ -242,7 +242,7 @@ impl Pool {
         }
     }
 
-    /// Ends the connections nobody used for a while; says whether any are left.
+    /// Closes expired idle connections, and returns whether any are left.
     fn swept(&self) -> bool {
         let now = self.clock.monotonic();
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
@@ -291,7 +291,7 @@ impl Body {
             let Some(connection) = &mut self.connection else { return Ok(None) };
             match connection.read(&mut self.incoming).await {
                 Some(Ok(frame)) => {
-                    // Trailers say nothing to us.
+                    // Trailers are ignored.
                     let Ok(bytes) = frame.into_data() else { continue };
                     self.pool.bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
                     return Ok(Some(bytes));
@@ -312,14 +312,14 @@ impl Body {
         }
     }
 
-    /// What `Content-Length` says.
+    /// The value of `Content-Length`.
     pub(super) fn length(&self) -> Option<u64> {
         self.incoming.size_hint().exact()
     }
 }
 
 impl Answer {
-    /// Where it came from.
+    /// The origin that sent it.
     pub(super) const fn origin(&self) -> &RemoteOrigin {
         &self.body.origin
     }
@@ -332,7 +332,7 @@ impl Answer {
         hostile(self.origin(), fault)
     }
 
-    /// A header that counts: said once, or each time the same.
+    /// Returns a significant header, which must not have conflicting values.
     pub(super) fn header(&self, name: &'static str) -> Result<Option<&str>, UpstreamError> {
         let mut values = self.head.headers.get_all(name).iter();
         let Some(first) = values.next() else { return Ok(None) };
@@ -342,7 +342,7 @@ impl Answer {
         first.to_str().map(Some).map_err(|_| self.fault(UpstreamViolation::Unreadable(name)))
     }
 
-    /// Refuses what is packed: nobody asked for it, and it may be a bomb.
+    /// Rejects an encoded body: it was not requested, and may be a decompression bomb.
     pub(super) fn plain(&self) -> Result<(), UpstreamError> {
         match self.header(CONTENT_ENCODING.as_str())? {
             None | Some("" | "identity") => Ok(()),
@@ -351,7 +351,7 @@ impl Answer {
         }
     }
 
-    /// All of a small body.
+    /// Reads a whole small body.
     pub(super) async fn whole(mut self, limit: u64) -> Result<Bytes, UpstreamError> {
         self.plain()?;
         let pool = Arc::clone(&self.body.pool);
@@ -377,8 +377,7 @@ impl Answer {
         within(&*pool.clock, &origin, Stage::Body, pool.patience.small, Box::pin(all)).await?
     }
 
-    /// Lets go of an answer whose head was enough. When its body is short and has come already, it is read, so that the
-    /// connection can be used again.
+    /// Discards a response. A short body that has already arrived is drained, so that the connection can be reused.
     pub(super) async fn leave(self) {
         if self.body.length().is_some_and(|length| length <= LEFTOVER) {
             tokio::select! {

@@ -1,6 +1,6 @@
-//! The registries everybody uses, and what is particular about each.
+//! Presets for well-known registries.
 //!
-//! Their particulars are few: who gives out their tokens, how short names are read, in which order tags come.
+//! They differ only in their token services, their reading of short names, and their order of tags.
 
 use std::fmt;
 use std::str::FromStr;
@@ -41,13 +41,13 @@ pub enum RegistryVendor {
     Portolan,
 }
 
-/// Nothing is known by that name, or the registry has no host of its own and none was given.
+/// An unknown preset, or one that has no default host and was given none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PresetError {
     /// No such kind of registry.
     #[error("no such kind of registry: see the list of presets")]
     Unknown,
-    /// One of many: say which.
+    /// This kind has many hosts, so an address is required.
     #[error("registries of the kind {0} have no default address: specify one")]
     NoAddress(RegistryVendor),
 }
@@ -92,7 +92,7 @@ impl RegistryVendor {
         }
     }
 
-    /// The host everybody means by it.
+    /// Its default host.
     #[must_use]
     pub const fn host(self) -> Option<&'static str> {
         match self {
@@ -108,13 +108,13 @@ impl RegistryVendor {
         }
     }
 
-    /// What images of its host are called: the `ns` of a mirror's request. Docker Hub answers at another host.
+    /// The host in its image names: the `ns` of a mirror's request. Docker Hub serves its API at another host.
     #[must_use]
     pub const fn namespace(self) -> Option<&'static str> {
         if let Self::DockerHub = self { Some("docker.io") } else { self.host() }
     }
 
-    /// The preset whose images are called so.
+    /// Returns the preset with this namespace.
     #[must_use]
     pub fn of_namespace(namespace: &str) -> Option<Self> {
         if matches!(namespace, "index.docker.io" | "registry-1.docker.io") {
@@ -123,7 +123,7 @@ impl RegistryVendor {
         Self::ALL.into_iter().find(|preset| preset.namespace() == Some(namespace))
     }
 
-    /// The kind of registry at this host, as far as the host says it.
+    /// Infers the kind of registry from its host, if possible.
     #[must_use]
     pub fn of_host(host: &str) -> Option<Self> {
         if let Some(known) = Self::of_namespace(host) {
@@ -134,7 +134,7 @@ impl RegistryVendor {
         kind.or_else(|| (host.contains(".dkr.ecr.") && host.contains(".amazonaws.com")).then_some(Self::Ecr))
     }
 
-    /// Its terms: at `origin`, or where everybody finds it.
+    /// Returns its configuration, at `origin` or at its default host.
     ///
     /// # Errors
     /// [`PresetError::NoAddress`] for a kind that is found at many hosts, when none is given.
@@ -147,7 +147,7 @@ impl RegistryVendor {
                 terms.realms.push("auth.docker.io".into());
             }
             Self::GitLab => terms.realms.push("gitlab.com".into()),
-            // Theirs come by age, or in no order that is promised.
+            // These list tags by age, or in no guaranteed order.
             Self::Ghcr | Self::Ecr | Self::EcrPublic => terms.own_order = true,
             Self::Registry
             | Self::Quay

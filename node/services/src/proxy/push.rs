@@ -31,7 +31,7 @@ const OCTETS: HeaderValue = HeaderValue::from_static("application/octet-stream")
 pub struct RemoteUpload {
     place: RemoteUrl,
     scope: String,
-    /// How many bytes the upstream has.
+    /// The number of bytes that the upstream has.
     pub offset: u64,
     /// The smallest chunk that the upstream takes.
     pub least_chunk: u64,
@@ -47,14 +47,14 @@ impl RemoteUpload {
 
 /// The bytes of an upload.
 pub trait UploadSource: Send {
-    /// Why it has no more bytes.
+    /// The error of a failed read.
     type Error: From<UpstreamWriteError> + Send;
 
     /// At least one and at most `most` bytes from `offset` on.
     fn piece(&mut self, offset: u64, most: u64) -> impl Future<Output = Result<Bytes, Self::Error>> + Send;
 }
 
-/// What an upstream did with a manifest or a delete.
+/// The upstream's result for a manifest push or a delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RemoteChange {
     /// It is done.
@@ -192,7 +192,7 @@ impl UpstreamClient {
     ) -> Result<Result<Answer, UpstreamError>, S::Error> {
         let (inner, clock) = (&*self.0, &*self.0.seams.clock);
         let (sender, body) = Outgoing::streamed(range.end - range.start);
-        // The first pieces also wait for a connection, and the last ones for the buffers of a thin line.
+        // The first chunks also wait for a connection, and the last ones for the buffers of a slow link.
         let patience = UpstreamTimeouts::FIRST;
         let feed = async {
             let mut at = range.start;

@@ -1,4 +1,4 @@
-//! What refers to a manifest at an upstream (signatures, SBOMs): by the referrers API, or by the tag that stands in for it at
+//! The referrers of a manifest at an upstream (signatures, SBOMs): by the referrers API, or by the fallback tag at
 //! registries without one (distribution-spec, "Unavailable Referrers API").
 
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ const MAX_LIST: usize = 4 * MAX_BYTES;
 /// The most referrers of one subject whose manifests are read for their type.
 const MAX_RETYPED: usize = 16;
 
-/// What a list of referrers is said to be.
+/// The accepted media types of a referrers list.
 const LISTS: [&str; 2] = [OCI_INDEX, "application/json"];
 
 /// Whether an answer is meant as a list of referrers, even a damaged one.
@@ -51,7 +51,7 @@ impl UpstreamClient {
             Ok(None) | Err(UpstreamError::Denied { .. }) => Box::pin(self.by_tag(repository, digest)).await?,
             Err(error) => return Err(error),
         };
-        // Whether an upstream filters is its own business.
+        // Upstreams are not required to filter.
         let wanted = |one: &Descriptor| artifact_type.is_none_or(|wanted| one.artifact_type.as_ref() == Some(wanted));
         Ok(listed.into_iter().filter(wanted).collect())
     }
@@ -82,7 +82,7 @@ impl UpstreamClient {
             };
             let Some(answer) = self.0.ask_if_known(self.1, &ask).await? else { return Ok(None) };
             let said = answer.header(CONTENT_TYPE.as_str())?.and_then(|text| MediaType::from_header(text).ok());
-            // A page to log in at, or whatever stands where the path leads.
+            // A log-in page, or whatever else is served at that path.
             if said.as_ref().is_some_and(|said| !LISTS.contains(&said.as_str())) {
                 answer.leave().await;
                 return Ok(None);

@@ -1,4 +1,4 @@
-//! What the tests of this room stand on: a clock moved by hand, and waits that end.
+//! Test support for this module: a manual clock, and waits with timeouts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use protocol::Timestamp;
 use protocol::seam::{Clock, Sleep};
 use tokio::sync::watch;
 
-/// What the wall clock of [`Hand`] says at its start: a day in November 2026.
+/// The initial wall-clock time of [`Hand`]: a day in November 2026.
 pub(crate) const NOW: Timestamp = Timestamp(1_795_000_000_000);
 
 /// A clock that stands still until it is moved. Clones are the same clock.
@@ -43,7 +43,7 @@ impl Clock for Hand {
     }
 }
 
-/// What comes, or a failed test: nothing here takes long unless it hangs.
+/// Awaits a future, or fails the test on a timeout: nothing here takes long unless it hangs.
 pub(crate) async fn soon<T>(what: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(30), what).await.expect("it takes too long")
 }

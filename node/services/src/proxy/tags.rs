@@ -1,5 +1,5 @@
-//! Lists of tags. Whatever an upstream sends (everything at once, another order, pages in a circle), what comes out is the
-//! next few tags in ASCII order, and memory holds no more than those and one page.
+//! Lists of tags. Whatever an upstream sends (everything at once, another order, looping pages), the result is the next
+//! few tags in ASCII order, and memory holds only those and one page.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -21,11 +21,11 @@ use super::pool::{Answer, Size};
 
 /// Largest page, in bytes: some registries send all tags at once, and some repositories have a million.
 const MAX_PAGE: u64 = 16 * 1024 * 1024;
-/// Most pages that are read for one question: Quay gives a hundred tags at a time.
+/// The most pages read for one request: Quay sends a hundred tags at a time.
 const MAX_PAGES: usize = 1000;
 /// Tags asked for at once: many registries refuse more.
 const PAGE: usize = 1000;
-/// Most tags given back at once.
+/// The most tags returned at once.
 const MOST: usize = 10_000;
 /// Longest query a link to the next page may have.
 const MAX_QUERY: usize = 2048;
@@ -62,12 +62,13 @@ impl UpstreamClient {
                 Some(_) => {}
             }
         }
-        // In an order of its own `last` is a place in the list and says nothing about what comes before: read it all.
+        // In a custom order, `last` is a position in the list and implies nothing about earlier tags, so read them all.
         let listed = self.listed(repository, format!("n={PAGE}"), Found::after(last, n, true)).await?;
         Ok(listed.map(Found::page))
     }
 
-    /// Reads pages until there is enough. With a `last` and an order of its own it stops: this is the wrong list then.
+    /// Reads pages until there are enough tags. Stops if the upstream uses a custom order with `last`, because the list
+    /// is then wrong.
     async fn listed(
         &self,
         repository: &RemoteName,
@@ -108,7 +109,7 @@ impl UpstreamClient {
     }
 }
 
-/// Where the pages of a list have led so far.
+/// The pages of a list that were visited so far.
 pub(super) struct Trail {
     seen: BTreeSet<String>,
     most: usize,
@@ -120,12 +121,12 @@ impl Trail {
         Self::of(MAX_PAGES, guards)
     }
 
-    /// Of a list that may have as many pages as this.
+    /// Creates a trail for a list of at most `most` pages.
     pub(super) const fn of(most: usize, guards: Guards) -> Self {
         Self { seen: BTreeSet::new(), most, guards }
     }
 
-    /// The query of the next page. Of a link nothing else is taken, so it can't lead anywhere but on.
+    /// Returns the query of the next page. The rest of the link is ignored, so it can't lead elsewhere.
     pub(super) fn next(&mut self, answer: &Answer) -> Result<Option<String>, UpstreamError> {
         let mut found: Option<&str> = None;
         // Links may be spread over several headers; two different next pages are a fault.
@@ -186,7 +187,7 @@ impl Found {
     }
 
     fn add(&mut self, name: &str) {
-        // What is no tag can't be pulled by any client either.
+        // No client could pull an invalid tag either.
         let Ok(tag) = name.parse::<Tag>() else { return };
         self.in_order &= self.before.as_ref().is_none_or(|before| *before < tag);
         if self.last.as_ref().is_none_or(|last| *last < tag) {

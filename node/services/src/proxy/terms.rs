@@ -1,4 +1,4 @@
-//! How one upstream is used: everything that is configured about it, as plain values.
+//! The configuration of one upstream, as plain values.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -10,12 +10,12 @@ use ground::egress::OutboundProxy;
 use super::block::AddressBlock;
 use super::place::RemoteOrigin;
 
-/// A password, token or key. Shown by nothing but [`UpstreamSecret::reveal`].
+/// A password, token or key. Only [`UpstreamSecret::reveal`] exposes it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct UpstreamSecret(Arc<str>);
 
 impl UpstreamSecret {
-    /// Takes a secret in.
+    /// Wraps a secret.
     #[must_use]
     pub fn new(text: impl Into<Arc<str>>) -> Self {
         Self(text.into())
@@ -34,7 +34,7 @@ impl fmt::Debug for UpstreamSecret {
     }
 }
 
-/// Who this node is at an upstream.
+/// This node's login at an upstream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Login {
     /// A name and its password.
@@ -48,13 +48,13 @@ pub enum Login {
     Identity(UpstreamSecret),
 }
 
-/// Where the login of an upstream comes from.
+/// The source of an upstream's login.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum UpstreamCredentials {
-    /// Nowhere: what everybody may have.
+    /// No login.
     #[default]
     Anonymous,
-    /// It is always this one.
+    /// A fixed login.
     Fixed(Login),
     /// A file, read again while it is used: `NAME:PASSWORD` on one line, or below the URL of the registry it is for; or
     /// Docker's `config.json`.
@@ -65,30 +65,31 @@ pub enum UpstreamCredentials {
     AwsRole(PathBuf),
 }
 
-/// A certificate by which this node proves who it is.
+/// A TLS client certificate of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientCertificate {
-    /// The certificate and what is between it and its authority, PEM.
+    /// The certificate and its intermediates, PEM.
     pub chain: Vec<u8>,
     /// Its key, PEM.
     pub key: UpstreamSecret,
 }
 
-/// Which certificates of an upstream are believed.
+/// The TLS trust settings for an upstream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trust {
-    /// Authorities beside those the operating system believes, and servers' own certificates, PEM.
+    /// CAs besides those that the operating system trusts, and servers' own certificates, PEM.
     pub authorities: Vec<u8>,
-    /// What this node shows when it is asked for a certificate.
+    /// The client certificate that this node presents on request.
     pub client: Option<ClientCertificate>,
-    /// Believe any certificate: then anybody on the way can read the credentials, and change what a tag means.
+    /// Accept any certificate. Anybody on the path can then read the credentials, and change what a tag points to.
     pub insecure: bool,
 }
 
-/// What an upstream is asked for at most.
+/// The limits on requests to an upstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Connections in use at once, at least two: some are kept for what is small, so that tags do not wait for layers.
+    /// The most connections in use at once, at least two. Some are reserved for small responses, so that tags do not
+    /// wait for layers.
     pub connections: usize,
     /// Requests a minute; zero for no limit.
     pub requests_per_minute: u64,
@@ -104,21 +105,20 @@ impl Default for Limits {
     }
 }
 
-/// How long this node waits for an upstream, stage by stage.
+/// The timeouts of an upstream, stage by stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UpstreamTimeouts {
-    /// For a free connection, or for the next request within the limit, by what is small; [`UpstreamTimeouts::QUEUE`]
-    /// for blobs.
+    /// The wait of a small request for a free connection or for the rate limit. Blobs use [`UpstreamTimeouts::QUEUE`].
     pub turn: Duration,
-    /// Until a connection stands, TLS included.
+    /// For establishing a connection, TLS included.
     pub connect: Duration,
-    /// For the head of an answer.
+    /// For the response head.
     pub answer: Duration,
-    /// For the whole of a small answer: a manifest, a token, a page of tags.
+    /// For a whole small response: a manifest, a token, a page of tags.
     pub small: Duration,
     /// For the next bytes of a blob.
     pub stall: Duration,
-    /// Bytes a second that a blob has to bring, taken over [`UpstreamTimeouts::WINDOW`].
+    /// The minimum speed of a blob in bytes per second, averaged over [`UpstreamTimeouts::WINDOW`].
     pub slowest: u64,
     /// Longest wait between two tries, whatever the upstream asks for.
     pub pause: Duration,
@@ -127,14 +127,14 @@ pub struct UpstreamTimeouts {
 }
 
 impl UpstreamTimeouts {
-    /// Over how long the speed of a body is judged.
+    /// The window over which a body's speed is measured.
     pub const WINDOW: Duration = Duration::from_secs(60);
 
-    /// How long a blob waits for a connection while others have them all: on a thin line that is no sign of trouble, and who
-    /// is sent away comes again and waits longer.
+    /// The time that a blob waits while all connections are in use. On a slow link that is normal, and a rejected
+    /// client would retry and wait longer.
     pub const QUEUE: Duration = Duration::from_secs(120);
 
-    /// How long the head of a blob may take: some registries send nothing until they have all of it themselves.
+    /// The timeout for a blob's response head. Some registries send nothing until they have the whole blob themselves.
     pub const FIRST: Duration = Duration::from_secs(300);
 }
 
@@ -153,39 +153,40 @@ impl Default for UpstreamTimeouts {
     }
 }
 
-/// One upstream, as configured. [`super::RegistryVendor`] knows the terms of the registries everybody uses.
+/// The configuration of one upstream. [`super::RegistryVendor`] has presets for well-known registries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UpstreamTerms {
     /// The registry.
     pub origin: RemoteOrigin,
     /// Whether a name of one component stands for one of `library`, as at Docker Hub.
     pub library: bool,
-    /// Whether its lists of tags are in an order of its own, so that `last` means something else there.
+    /// Whether it lists tags in a custom order, so that `last` means something else there.
     pub own_order: bool,
-    /// Who this node is there.
+    /// The source of this node's login there.
     pub credentials: UpstreamCredentials,
-    /// For which registry a file or a helper was put there that does not name one itself; `None`: for none that is known.
+    /// The registry that a file or a helper was set up for, if it does not name one itself; `None` if unknown.
     pub given_for: Option<RemoteOrigin>,
-    /// Hosts that may give out tokens for it, beside its own.
+    /// Other hosts that may issue tokens for it.
     pub realms: Vec<String>,
-    /// Addresses it may lead to though they are not public.
+    /// The non-public addresses that it may lead to.
     pub open: Vec<AddressBlock>,
     /// Whether the origin may be in any private network if a verified certificate proves it.
     pub certificate_opens_private: bool,
-    /// Which certificates are believed.
+    /// The TLS trust settings.
     pub trust: Trust,
-    /// The proxy on the way.
+    /// The outbound proxy.
     pub through: Option<OutboundProxy>,
     /// True if hosts with private addresses bypass the proxy, even if its exceptions do not list them.
     pub private_is_direct: bool,
-    /// How much is asked of it.
+    /// The request limits.
     pub limits: Limits,
-    /// How long it is waited for.
+    /// The timeouts.
     pub patience: UpstreamTimeouts,
 }
 
 impl UpstreamTerms {
-    /// The plain terms of a registry: anonymous, on public addresses, with certificates the system believes.
+    /// Returns the default configuration of a registry: anonymous, on public addresses, with the system's trusted
+    /// certificates.
     #[must_use]
     pub fn new(origin: RemoteOrigin) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! TLS to upstreams: whom this node believes, and how it proves who it is. State: the system's roots, as last read.
+//! TLS to upstreams: trusted roots and client certificates. State: the system's roots, as last read.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use super::terms::Trust;
 use ground::world::given::believing;
 
-/// The configuration for these terms; or, for people, why they can't be kept.
+/// Builds the TLS configuration for these settings, or returns an error message for the user.
 pub(super) fn config(trust: &Trust, clock: Arc<dyn Clock>) -> Result<ClientConfig, String> {
     let (provider, now) = (Arc::new(ring::default_provider()), clock.now());
     let builder = ClientConfig::builder_with_details(Arc::clone(&provider), Arc::new(Time(clock)))
@@ -52,7 +52,7 @@ pub(crate) fn bare_tls(trust: &Trust, clock: Arc<dyn Clock>) -> Result<ClientCon
     Ok(config)
 }
 
-/// Whom the operating system believes. It is read at most once a minute, since every webhook asks.
+/// Returns the operating system's roots. They are read at most once a minute, since every webhook needs them.
 fn known(now: Timestamp) -> Arc<RootCertStore> {
     static LAST: Mutex<Option<(Timestamp, Arc<RootCertStore>)>> = Mutex::new(None);
     let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
@@ -70,7 +70,7 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     if read.is_empty() { Err("there is no certificate in the PEM".into()) } else { Ok(read) }
 }
 
-/// The node's clock judges certificates, too.
+/// Validates certificates against the node's clock.
 #[derive(Debug)]
 struct Time(Arc<dyn Clock>);
 
@@ -80,7 +80,7 @@ impl TimeProvider for Time {
     }
 }
 
-/// Believes any certificate, and still wants the other side to have its key.
+/// Accepts any certificate, but still requires the server to hold its key.
 #[derive(Debug)]
 struct Anybody(Arc<CryptoProvider>);
 

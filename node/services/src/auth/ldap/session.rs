@@ -1,4 +1,4 @@
-//! A conversation with one directory: its first server that answers, and the servers to which it refers.
+//! A session with one LDAP directory: its first server that responds, and the servers to which it refers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ const SIZE_LIMIT_EXCEEDED: u32 = 4;
 const REFERRAL: u32 = 10;
 const NO_SUCH_OBJECT: u32 = 32;
 
-/// The capability by which Active Directory and Samba make themselves known.
+/// The capability that identifies Active Directory and Samba.
 const ACTIVE_DIRECTORY: &str = "1.2.840.113556.1.4.800";
 
 /// The most searches that one search becomes through referrals.
@@ -23,7 +23,7 @@ const MAX_SEARCHES: usize = 16;
 /// The most notes that a session keeps.
 const MAX_NOTES: usize = 16;
 
-/// See the module.
+/// An open session with an LDAP directory.
 pub struct LdapSession {
     pub(super) access: Arc<LdapAccess>,
     /// The first is to one of the directory's own servers.
@@ -50,7 +50,7 @@ pub(super) struct LdapSearch<'a> {
 }
 
 impl LdapSession {
-    /// Connects, binds as the search account, and finds out what kind of server it is.
+    /// Connects, binds as the search account, and detects the kind of server.
     ///
     /// # Errors
     /// [`LdapFailure`] with the reason of each server.
@@ -62,7 +62,8 @@ impl LdapSession {
         let attribute = "supportedCapabilities";
         let SearchResult(root, result) =
             first.search(&access, ("", LdapScope::Base), "(objectClass=*)", &[attribute], 1).await?;
-        // A server may hide this entry. But a busy Active Directory, taken for another kind, would seem to have nobody.
+        // A server may hide this entry. But a busy Active Directory, mistaken for another kind, would seem to have no
+        // users.
         if matches!(result.rc, 3 | 51 | 52 | 80) {
             return Err(LdapFailure(format!("{} can't be searched: {}", first.server, in_words(&result))));
         }
@@ -90,7 +91,7 @@ impl LdapSession {
         self.is_active_directory
     }
 
-    /// What an administrator should know about the searches so far: referrals that were left out, and limits.
+    /// Notes for administrators about the searches so far: skipped referrals, and limits.
     #[must_use]
     pub const fn notes(&self) -> &BTreeSet<String> {
         &self.notes
@@ -116,8 +117,8 @@ impl LdapSession {
         Ok(())
     }
 
-    /// Searches, also at the servers to which referrals may be followed. An absent base is an error, so that a typing
-    /// mistake never looks as if everybody had left; only a read of one entry may find nothing there.
+    /// Searches, following the allowed referrals. A missing base is an error, so that a typo never looks as if all
+    /// users had left; only a read of one entry may find nothing there.
     pub(super) async fn search(&mut self, search: LdapSearch<'_>) -> Result<Vec<LdapEntry>, LdapFailure> {
         let LdapSearch { scope, filter, attributes, most, .. } = search;
         let access = Arc::clone(&self.access);

@@ -1,4 +1,4 @@
-//! Evidence on its way to an authority, and the authority's answer.
+//! Log-in requests that send evidence to an authority, and its responses.
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr};
@@ -22,20 +22,22 @@ use crate::mesh::logins::{HEAD, LoginChecks, LoginTurn};
 
 /// The most authorities that one log-in asks.
 const AUTHORITIES: usize = 4;
-/// How long an authority may take to write what a source said.
+/// The time limit for an authority to write a source's response.
 const WRITING: Duration = Duration::from_secs(30);
-/// How long a site waits for the record of an account that an authority has confirmed, and how often it looks.
+/// The timeout and polling interval for the record of an account that an authority has confirmed.
 const ARRIVAL: (Duration, Duration) = (Duration::from_secs(3), Duration::from_millis(10));
 
-/// Why a log-in was not sent to an authority. It says nothing about the authority or the directory.
+/// The reason given when a log-in was not sent to an authority. It implies nothing about the authority or the
+/// directory.
 pub(super) const CROWDED: &str = "too many log-ins wait for an authority";
 
-/// An account as an authority has it after a log-in. The asking site believes only the signed record, and waits for it.
+/// An account's state at the authority after a log-in. The requesting site trusts only the signed record, and waits for
+/// it.
 #[derive(Serialize, Deserialize)]
 struct Confirmed {
     name: String,
     stamp: u64,
-    /// A hash of what the source said.
+    /// A hash of the account's data from its source.
     standing: [u8; 32],
 }
 
@@ -44,8 +46,8 @@ fn standing(user: &UserEntry) -> [u8; 32] {
 }
 
 impl Authenticator {
-    /// Has evidence checked by an authority, which may be this site. On success the account is up to date here, and the person
-    /// may log in at this site. Other authorities are given up after `patience`.
+    /// Submits evidence to an authority, which may be this site. On success the local account is up to date, and the
+    /// user may log in at this site. Requests to other authorities time out after `patience`.
     pub(super) async fn present(
         &self,
         evidence: &Evidence,
@@ -67,7 +69,7 @@ impl Authenticator {
                 let queued = clock.monotonic();
                 let place = Arc::new(self.place_on_link(evidence, party, patience).await?);
                 let turn = LoginTurn { place, tasks: self.parts.tasks.clone(), patience };
-                // Otherwise a flood would make the authorities look silent.
+                // Otherwise a flood would make the authorities seem unresponsive.
                 let until = until + clock.monotonic().saturating_sub(queued);
                 let late = LoginFailure::Unavailable(format!("no authority answered within {} s", patience.as_secs()));
                 let confirmed = tokio::select! {
@@ -82,7 +84,8 @@ impl Authenticator {
         Ok(user)
     }
 
-    /// A turn to ask other sites, so that log-ins neither fill the link nor keep out those of other addresses.
+    /// Acquires a slot for a request to other sites, so that log-ins neither saturate the link nor starve those of
+    /// other addresses.
     async fn place_on_link(
         &self,
         evidence: &Evidence,
@@ -100,8 +103,8 @@ impl Authenticator {
         place.ok_or_else(|| LoginFailure::Unavailable(CROWDED.into()))
     }
 
-    /// A check limits its own wait for the source. Writing the outcome has more time, so that a slow disk does not turn a
-    /// refusal into no answer.
+    /// Checks evidence at this site. The check limits its own wait for the source. Writing the outcome has more time,
+    /// so that a slow disk does not turn a refusal into a timeout.
     async fn check_here(
         &self,
         evidence: &Evidence,
@@ -116,7 +119,7 @@ impl Authenticator {
         }
     }
 
-    /// `failure` is why this site could not check it itself.
+    /// Sends evidence to the authorities. `failure` is the reason this site could not check it itself.
     async fn ask_authorities(
         &self,
         evidence: &Evidence,
@@ -155,7 +158,7 @@ impl Authenticator {
         }
     }
 
-    /// Refuses a person who is shut out, or who does not log in at a site.
+    /// Rejects a user who is locked out, or who may not log in at `site`.
     pub(super) fn check_place(&self, user: &UserEntry, site: NodeKey) -> Result<(), LoginFailure> {
         let roster = self.reach()?.site.records().present();
         let why = self.parts.directory.read(|book| {
@@ -168,8 +171,8 @@ impl Authenticator {
         why.map_or(Ok(()), |why| Err(LoginFailure::Refused(format!("{} {why}", user.name))))
     }
 
-    /// Begins a guess at an account, and returns when. One that comes too early waits once, so that a guesser's last
-    /// attempt does not turn the owner away.
+    /// Starts a password attempt on an account, and returns its start time. An attempt that comes too early waits once,
+    /// so that a guesser's last attempt does not turn the owner away.
     async fn turn_to_guess(&self, name: &str) -> Result<Duration, LoginFailure> {
         let begin = || {
             let now = self.parts.clock.monotonic();
@@ -216,7 +219,7 @@ impl LoginChecks for Authenticator {
                 Err(LoginFailure::Refused(why) | LoginFailure::Unavailable(why)),
             ) = (&evidence, &mut answer)
             {
-                // The reason would tell a stolen site which names the directory has.
+                // The reason would reveal to a stolen site which names the directory has.
                 tracing::info!(?peer, login = ?login, why, "a log-in for another site failed");
                 *why = "an authority did not confirm the log-in: its log has the reason".into();
             }

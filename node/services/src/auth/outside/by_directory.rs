@@ -1,4 +1,4 @@
-//! A log-in with the password of a directory: who is asked, and when the kept verifier counts instead.
+//! Log-in with a directory password: the choice of whom to ask, and the fallback to the stored verifier.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -16,23 +16,23 @@ use crate::auth::password::Verifier;
 use crate::auth::{AuthError, Authenticator, ClientSecret};
 use crate::directory::{DirectoryLogin, OutsidePerson, UserEntry};
 
-/// After a log-in has waited in vain, kept passwords count at once for so long.
+/// The period after a log-in timed out during which stored passwords are accepted without waiting.
 const QUIET: Duration = Duration::from_secs(10);
-/// How long a log-in waits for an authority when no kept password could count instead.
+/// The timeout for an authority when there is no stored password to fall back on.
 pub(super) const FIRST_PATIENCE: Duration = DIRECTORY_LIMIT.saturating_add(Duration::from_secs(4));
-/// For so long after a log-in without an answer, refusals mention that a directory is away.
+/// The period after an unanswered log-in during which rejections mention that a directory is unreachable.
 const AWAY: Duration = Duration::from_secs(60);
 
-/// What a directory says to a name and a password.
+/// A directory's response to a name and a password.
 enum DirectoryAnswer {
-    /// Nobody has the name.
+    /// No entry has the name.
     Unknown,
-    /// Several have the name, or its entry lacks an id; with the reason.
+    /// Several entries have the name, or its entry lacks an id. Holds the reason.
     Unusable(String),
     Accepted(OutsidePerson),
-    /// The password of the person with this id is wrong.
+    /// The password of the user with this id is wrong.
     Wrong(String, String),
-    /// The person with this id may not log in.
+    /// The user with this id may not log in.
     Refused(String, SourceRefusal),
 }
 
@@ -53,7 +53,7 @@ async fn ask(mut session: LdapSession, login: String, password: ClientSecret) ->
 }
 
 impl Authenticator {
-    /// The account of a directory's person whose password this is, and how that was found out.
+    /// Returns the account of the directory user with this password, and the credential that matched.
     pub(in crate::auth) async fn by_directory(
         &self,
         login: &DirectoryLogin,
@@ -82,7 +82,7 @@ impl Authenticator {
         let nearby = Box::pin(self.ask_own_directory(login, password, party)).await;
         let by_nearby = match &nearby {
             Some((source, DirectoryAnswer::Accepted(person))) => self.welcome_account(*source, &person.subject),
-            // A refusal of the kept password goes on to an authority, which ends it everywhere.
+            // A rejection of the stored password is passed on to an authority, which revokes it everywhere.
             Some((_, DirectoryAnswer::Wrong(..))) if !kept().await? => return Ok(None),
             Some(_) | None => None,
         };
@@ -102,7 +102,7 @@ impl Authenticator {
         let outcome = self
             .present(&evidence(), party, patience.saturating_sub(self.parts.clock.monotonic().saturating_sub(begun)))
             .await;
-        // Invented names that wait in vain must not make kept passwords count.
+        // Made-up names that time out must not enable the fallback to stored passwords.
         if !matches!(&outcome, Err(LoginFailure::Unavailable(why)) if why == CROWDED) {
             let is_answered = !matches!(outcome, Err(LoginFailure::Unavailable(_)));
             self.note_answer(directory.filter(|_| login.user.is_some()), begun, is_answered);
@@ -144,7 +144,8 @@ impl Authenticator {
         self.outside.as_ref().is_some_and(|reach| reach.contacts.unanswered().values().any(|(at, _)| now < *at + AWAY))
     }
 
-    /// At a site that is no authority but has a search password: what its own server says. It counts at this site only.
+    /// Queries this site's own server, if the site is not an authority but has a search password. The result applies at
+    /// this site only.
     async fn ask_own_directory(
         &self,
         login: &DirectoryLogin,
@@ -161,14 +162,14 @@ impl Authenticator {
         }
     }
 
-    /// The account of a person at a source, if they may log in at this site.
+    /// Returns the account of a source's user, if they may log in at this site.
     fn welcome_account(&self, source: SourceId, subject: &str) -> Option<UserEntry> {
         let here = self.outside.as_ref()?.site.records().present().me();
         let user = self.parts.directory.read(|book| book.person_of(source, subject).cloned())?;
         self.check_place(&user, here).ok().map(|()| user)
     }
 
-    /// Whether a password is the kept one, and still counts. The work is the same without an account.
+    /// Whether a password matches the stored one, and that is still valid. Does the same work without an account.
     async fn is_kept_password(
         &self,
         user: Option<&UserEntry>,
@@ -194,7 +195,7 @@ impl Authenticator {
         self.verify(verifier, password, Some(turn)).await
     }
 
-    /// Asks one directory, or each in turn until one knows the name. Only that one sees the password.
+    /// Queries one directory, or each in turn until one knows the name. Only that one receives the password.
     async fn ask_directories(
         &self,
         only: Option<u32>,
@@ -206,7 +207,7 @@ impl Authenticator {
         let is_meant = |directory: &&LdapDirectory| !directory.disabled && only.is_none_or(|id| id == directory.id);
         let mut all: Vec<_> =
             self.parts.directory.read(|book| book.ldap_directories().filter(is_meant).cloned().collect());
-        // One that is down must not use up the time of the others.
+        // A directory that is down must not use up the time of the others.
         all.sort_by_key(|directory| self.directory_contact(directory.id).failure.is_some());
         let patience = limit.mul_f32(if all.len() > 1 { 0.45 } else { 0.95 });
         let contacts = &self.reach()?.contacts;
@@ -233,7 +234,7 @@ impl Authenticator {
         }
     }
 
-    /// At an authority: asks the directory, and writes what follows from its answer.
+    /// Queries the directory and writes the result. Runs at an authority.
     pub(super) async fn check_with_directory(
         &self,
         only: Option<u32>,
@@ -261,7 +262,7 @@ impl Authenticator {
             }
             DirectoryAnswer::Unusable(why) => (why, Ok(())),
             DirectoryAnswer::Unknown => {
-                // Whoever had the name has left or was renamed, which their id tells.
+                // The previous holder of the name has left or was renamed; their id shows which.
                 let had: Vec<_> =
                     self.parts.directory.read(|book| book.people_called(source, login).cloned().collect());
                 let written = tokio::select! {
@@ -271,7 +272,7 @@ impl Authenticator {
                 ("nobody has this name".into(), written)
             }
         };
-        // The refusal stands even if it can't be written: the kept password must not count in its place.
+        // The refusal stands even if it can't be written: the stored password must not be accepted instead.
         if let Err(error) = written {
             tracing::warn!(%error, "a directory's refusal could not be written; the next refresh tries again");
         }
@@ -303,7 +304,8 @@ impl Authenticator {
         self.confirm_with(person, Some(&verifier)).await
     }
 
-    /// A wrong guess must not end anybody's log-ins. But if the directory refuses the kept password, that has been changed.
+    /// Forgets the stored password if the directory rejected that very password, which means that it was changed. A
+    /// wrong guess must not end anybody's sessions.
     async fn forget_if_kept(
         &self,
         source: SourceId,

@@ -1,4 +1,4 @@
-//! Sessions with directories, and what this node has learnt about reaching them. State: one entry for each directory.
+//! Sessions with directories, and their reachability from this node. State: one entry for each directory.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -15,27 +15,27 @@ use crate::auth::ldap::{LdapAccess, LdapFailure, LdapServer, LdapSession, LdapTr
 use crate::auth::{Authenticator, ClientSecret};
 use crate::proxy::Trust;
 
-/// The log-ins of people with an account that ask directories at the same time.
+/// The limits on concurrent directory log-ins of users with an account.
 const KNOWN_NAMES: WorkLimits = WorkLimits { places: 32, places_each: 16, waiting: 1024, waiting_each: 256 };
-/// The same for other names. Anybody can invent those without limit, so they have a line of their own.
+/// The same for other names. Anybody can invent those without limit, so they have their own queue.
 const NEW_NAMES: WorkLimits = WorkLimits { places: 16, places_each: 8, waiting: 1024, waiting_each: 256 };
-/// The log-ins that a site sends to authorities at the same time, with and without an account. They are few, so that the
-/// link stays free for blobs and changes.
+/// The limits on concurrent log-ins that a site sends to authorities, with and without an account. They are low, so
+/// that the link stays free for blobs and changes.
 const KNOWN_ON_LINK: WorkLimits = WorkLimits { places: 4, places_each: 2, ..KNOWN_NAMES };
 const NEW_ON_LINK: WorkLimits = WorkLimits { places: 2, places_each: 1, ..NEW_NAMES };
-/// Accounts are written under one of so many locks.
+/// The number of lock stripes for writing accounts.
 const LOCKS: usize = 16;
 
-/// How this node last fared with a directory.
+/// The outcome of this node's last contact with a directory.
 #[derive(Clone, Debug, Default)]
 pub struct DirectoryContact {
-    /// When it last tried to connect.
+    /// The time of the last connection attempt.
     pub tried: Option<Timestamp>,
-    /// Why that failed.
+    /// The error of that attempt.
     pub failure: Option<String>,
-    /// When it last read all people of the directory.
+    /// The time at which all users of the directory were last read.
     pub refreshed: Option<Timestamp>,
-    /// Why the last refresh failed. A log-in that connects does not change this.
+    /// The error of the last refresh. A log-in that connects does not change it.
     pub refresh_failure: Option<String>,
     server: Option<LdapServer>,
     /// The TLS configuration, with the settings that it was made from.
@@ -49,10 +49,10 @@ pub(super) struct Contacts {
     pub(super) new_names: WorkSlots,
     pub(super) known_on_link: WorkSlots,
     pub(super) new_on_link: WorkSlots,
-    /// Two first log-ins of one person must not each make a verifier: the second would end the first.
+    /// Two first log-ins of one user must not each create a verifier: the second would invalidate the first.
     pub(super) writing: [tokio::sync::Mutex<()>; LOCKS],
-    /// When a log-in last got no answer, by the monotonic clock, and whether it had to wait for that. By directory; `None` is
-    /// for names that no account has.
+    /// The monotonic time of the last unanswered log-in, and whether it had to wait, by directory. `None` is for names
+    /// without an account.
     unanswered: Mutex<BTreeMap<Option<u32>, (Duration, bool)>>,
 }
 
@@ -65,7 +65,7 @@ impl Default for Contacts {
     }
 }
 
-/// Whose share of the places a log-in uses.
+/// Returns the tenant whose share of the slots a log-in uses.
 pub(super) fn party_of(address: Option<std::net::IpAddr>) -> Party {
     Party::Address(address.unwrap_or(std::net::Ipv6Addr::UNSPECIFIED.into()))
 }
@@ -84,22 +84,23 @@ impl Authenticator {
     /// The purpose under which the passwords of search accounts are sealed.
     pub const SEARCH_PASSWORD: &str = "ldap-search-password";
 
-    /// Where a search password may be sent. It does not open for other servers, or for weaker encryption.
+    /// Returns the binding of a search password, which prevents unsealing it for other servers or for weaker
+    /// encryption.
     #[must_use]
     pub fn search_password_binding(directory: &LdapDirectory) -> String {
         let LdapDirectory { servers, referral_servers, plain, insecure, bind_dn, .. } = directory;
         serde_json::json!([servers, referral_servers, plain, insecure, bind_dn]).to_string()
     }
 
-    /// Where a search password is kept. Governed kinds name their secrets in this way.
+    /// Returns the secret slot of a search password. Governed kinds name their secrets in this way.
     #[must_use]
     pub fn search_password_slot(directory: &LdapDirectory) -> SecretSlot {
         let slot = SecretSlot::new(Self::SEARCH_PASSWORD, &format!("{}.{}", directory.created.0, directory.id));
         slot.bound_to(Self::search_password_binding(directory))
     }
 
-    /// The password with which this site searches a directory: empty at an authority if searches are anonymous. `None`: this
-    /// site does not ask the directory.
+    /// Returns the password with which this site searches a directory: empty at an authority if searches are anonymous.
+    /// `None`: this site does not query the directory.
     pub async fn search_password(&self, directory: &LdapDirectory) -> Option<ClientSecret> {
         if directory.bind_dn.is_empty() {
             return self.parts.directory.may_govern().then(|| ClientSecret::new(""));
@@ -109,7 +110,7 @@ impl Authenticator {
         String::from_utf8(bytes).ok().map(ClientSecret::new)
     }
 
-    /// How this node last fared with a directory.
+    /// Returns the outcome of this node's last contact with a directory.
     #[must_use]
     pub fn directory_contact(&self, id: u32) -> DirectoryContact {
         self.outside.as_ref().and_then(|reach| reach.contacts.directories().get(&id).cloned()).unwrap_or_default()
@@ -142,7 +143,7 @@ impl Authenticator {
             }
         };
         let (id, name, tried) = (directory.id, directory.name.clone(), Some(clock.now()));
-        // Settings that are only tried out have the id 0.
+        // Settings that are only being tested have the id 0.
         reach.contacts.directories().entry(id).or_default().tls = Some((terms, Arc::clone(&tls)));
         let transport =
             LdapTransport { network: Arc::clone(&reach.network), clock: Arc::clone(clock), tasks: tasks.clone() };
@@ -171,7 +172,7 @@ impl Authenticator {
         outcome.unwrap_or_else(|_| Err(LdapFailure("the server's answer is not valid LDAP".into())))
     }
 
-    /// How long a step may take outside a log-in.
+    /// The timeout of one step outside a log-in.
     #[must_use]
     pub fn directory_patience(directory: &LdapDirectory) -> Duration {
         Duration::from_secs(if directory.timeout == 0 { 5 } else { directory.timeout })

@@ -1,4 +1,5 @@
-//! Checks of kept passwords after the log-in that they allowed. A slow directory's refusal would otherwise never be heard.
+//! Deferred checks of stored passwords, after the log-in that they allowed. A slow directory's refusal would otherwise
+//! never arrive.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -39,8 +40,8 @@ impl LateChecks {
 }
 
 impl Authenticator {
-    /// Runs the queued checks one at a time, for as long as it is polled. The authority that gets the directory's answer
-    /// renews the kept password, or ends it and its sessions.
+    /// Runs the queued checks one at a time, for as long as it is polled. The authority that gets the directory's
+    /// response renews the stored password, or revokes it and its sessions.
     pub async fn run_late_checks(&self) {
         let Some(reach) = &self.outside else { return };
         loop {

@@ -1,8 +1,8 @@
-//! Log-ins of people from identity sources.
+//! Log-ins of users from identity sources.
 //!
-//! Only an authority writes what a source says about a person. Another site never reports a result, because a stolen site
-//! could invent one: it sends the [`Evidence`], and the authority checks that with the source itself. State: what this node
-//! knows about reaching its directories, in memory.
+//! Only an authority writes a source's data about a user. Another site never reports a result, because a stolen site
+//! could invent one: it sends the [`Evidence`], and the authority checks that with the source itself. State: the
+//! reachability of this node's directories, in memory.
 
 mod asking;
 mod by_directory;
@@ -25,19 +25,19 @@ use ground::world::Network;
 pub use contact::DirectoryContact;
 pub use refresh::RefreshOutcome;
 
-/// How long a log-in waits for a directory before the kept password counts instead.
+/// The time a log-in waits for a directory before falling back to the stored password.
 pub const DIRECTORY_PATIENCE: Duration = Duration::from_secs(2);
-/// How long a log-in with any other password waits for it.
+/// The time a log-in with any other password waits for a directory.
 pub const DIRECTORY_LIMIT: Duration = Duration::from_secs(10);
 
-/// What a person showed, in a form that an authority can check with the source. New variants go at the end.
+/// A user's credentials, in a form that an authority can check with the source. New variants go at the end.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Evidence {
     /// A name and a password for an LDAP directory.
     Password {
         /// The directory; `None`: the first that knows the name.
         directory: Option<u32>,
-        /// The name there.
+        /// The log-in name in the directory.
         login: String,
         /// The password.
         password: String,
@@ -50,13 +50,13 @@ impl std::fmt::Debug for Evidence {
     }
 }
 
-/// Why a source did not let somebody in. The texts are for logs and administrators.
+/// The reason that a log-in at a source failed. The texts are for logs and administrators.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LoginFailure {
-    /// The answer is no.
+    /// The log-in was rejected.
     #[error("{0}")]
     Refused(String),
-    /// There is no answer. Another authority may get one.
+    /// There was no response. Another authority may get one.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -83,7 +83,7 @@ impl From<super::ldap::LdapFailure> for LoginFailure {
     }
 }
 
-/// How an authenticator reaches authorities and sources.
+/// An authenticator's access to authorities and sources.
 #[derive(Debug)]
 pub(super) struct OutsideReach {
     site: Arc<Site>,
@@ -93,7 +93,7 @@ pub(super) struct OutsideReach {
 }
 
 impl Authenticator {
-    /// Lets people of identity sources log in. Without this, only their kept passwords count.
+    /// Enables log-ins through identity sources. Without this, only their users' stored passwords are accepted.
     #[must_use]
     pub fn reaching(mut self, site: Arc<Site>, network: Arc<dyn Network>) -> Self {
         let (contacts, late_checks) = Default::default();
@@ -105,7 +105,7 @@ impl Authenticator {
         self.outside.as_ref().ok_or_else(|| LoginFailure::Unavailable("this node reaches no identity source".into()))
     }
 
-    /// Checks evidence with its source, and writes what follows from it. Only an authority gets here.
+    /// Checks evidence with its source, and writes the result. Runs only at an authority.
     async fn check_evidence(
         &self,
         evidence: &Evidence,
@@ -116,10 +116,10 @@ impl Authenticator {
         Box::pin(self.check_with_directory(*directory, login, &ClientSecret::new(password), party, limit)).await
     }
 
-    /// Creates or updates the account of a person whom their source accepts now.
+    /// Creates or updates the account of a user whom their source accepts now.
     ///
     /// # Errors
-    /// [`LoginFailure::Unavailable`] at a site that is no authority.
+    /// [`LoginFailure::Unavailable`] at a site that is not an authority.
     pub async fn confirm_person(&self, person: &OutsidePerson) -> Result<UserEntry, LoginFailure> {
         self.confirm_with(person, None).await
     }
@@ -131,10 +131,10 @@ impl Authenticator {
         user.ok_or_else(|| LoginFailure::Refused(format!("the account {name} was deleted")))
     }
 
-    /// Ends the log-ins of a person whom their source refuses, at every site. Nothing happens if they have no account.
+    /// Ends the log-ins of a user whom their source refuses, at every site. Does nothing if they have no account.
     ///
     /// # Errors
-    /// [`LoginFailure::Unavailable`] at a site that is no authority.
+    /// [`LoginFailure::Unavailable`] at a site that is not an authority.
     pub async fn refuse_person(&self, source: SourceId, subject: &str, why: SourceRefusal) -> Result<(), LoginFailure> {
         let act = self.source_act(source);
         let refuse = self.parts.directory.change(&act, |draft| {
@@ -156,7 +156,7 @@ impl Authenticator {
     }
 }
 
-/// A refusal in words that follow a person's name.
+/// Returns the text of a refusal, phrased to follow a user's name.
 #[must_use]
 pub const fn refusal_words(why: SourceRefusal) -> &'static str {
     match why {

@@ -1,5 +1,5 @@
-//! Authorities read the people of each directory again and again, so that changed groups, disabled accounts and changed
-//! passwords take effect without a log-in. State: when each directory is due, in the task that follows them.
+//! Periodic refresh of each directory's users by the authorities, so that changed groups, disabled accounts and changed
+//! passwords take effect without a log-in. State: each directory's due time, in the refresh task.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,16 +12,16 @@ use crate::auth::Authenticator;
 use crate::auth::ldap::{GroupParents, LdapFailure, LdapSession};
 use crate::directory::{DirectoryError, OutsidePerson, UserEntry};
 
-/// How often it is looked whether a directory is due.
+/// The interval between checks for due directories.
 const TICK: Duration = Duration::from_secs(1);
 /// The default time between two refreshes.
 const PERIOD: Duration = Duration::from_secs(300);
 /// The longest wait after a refresh that failed.
 const RETRY: Duration = Duration::from_secs(30);
-/// A refresh has failed when so many people in a row could not be read.
+/// The number of consecutive unreadable users that fails a refresh.
 const FAILURES_IN_A_ROW: usize = 3;
 
-/// What a refresh found.
+/// The result of a refresh.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RefreshOutcome {
     /// The accounts that were read.
@@ -34,7 +34,7 @@ pub struct RefreshOutcome {
     pub failed: u64,
 }
 
-/// What a directory says about an account now.
+/// An account's current status in a directory.
 type Standing = Result<OutsidePerson, SourceRefusal>;
 
 async fn read(
@@ -55,7 +55,7 @@ async fn read(
     Ok(Ok(person.described(session.directory(), &groups)))
 }
 
-/// Reads each person, and returns how many could not be read.
+/// Reads each user, and returns how many could not be read.
 async fn read_all(
     mut session: LdapSession,
     people: Vec<UserEntry>,
@@ -73,7 +73,7 @@ async fn read_all(
                 drop(found.send((user, standing)).await);
             }
             Err(failure) if in_a_row + 1 == FAILURES_IN_A_ROW => {
-                // While people can be read, those who have left must be found, even if no group can be.
+                // While users can be read, those who have left must be detected, even if no group can be read.
                 session.check_base(&base).await?;
                 lasting = Some(failure);
             }
@@ -120,10 +120,10 @@ impl Authenticator {
         }
     }
 
-    /// Reads all people of a directory now.
+    /// Reads all users of a directory now.
     ///
     /// # Errors
-    /// [`LoginFailure::Unavailable`] if this site can't ask the directory, or is no authority.
+    /// [`LoginFailure::Unavailable`] if this site can't query the directory, or is not an authority.
     pub async fn refresh_directory(&self, directory: &LdapDirectory) -> Result<RefreshOutcome, LoginFailure> {
         if !self.parts.directory.may_govern() {
             return Err(DirectoryError::NotHere.into());
@@ -133,7 +133,7 @@ impl Authenticator {
         let mut contacts = self.reach()?.contacts.directories();
         let contact = contacts.entry(directory.id).or_default();
         match &outcome {
-            // Without people the directory was not asked.
+            // Without users the directory was not queried.
             Ok(outcome) if *outcome == RefreshOutcome::default() => {}
             Ok(_) => (contact.refreshed, contact.refresh_failure) = (Some(self.parts.clock.now()), None),
             Err(failure) => contact.refresh_failure = Some(format!("the last refresh failed: {failure}")),
@@ -141,7 +141,7 @@ impl Authenticator {
         outcome
     }
 
-    /// Reads some people of a directory now.
+    /// Reads the given users from a directory now.
     pub(crate) async fn refresh_people(
         &self,
         directory: &LdapDirectory,
@@ -182,7 +182,7 @@ impl Authenticator {
     ) -> Result<bool, DirectoryError> {
         let (directory, act) = (&self.parts.directory, self.source_act(SourceId::Ldap(of.id)));
         let write = directory.change(&act, |draft| {
-            // After a log-in or a change of settings meanwhile, what was read may be the older news.
+            // After a concurrent log-in or change of settings, the data read may be stale.
             if draft.book.user(&seen.name) != Some(seen) || draft.book.ldap_directory(of.id) != Some(of) {
                 return Ok(());
             }

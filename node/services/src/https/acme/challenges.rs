@@ -16,7 +16,7 @@ const ALPN: &[u8] = b"acme-tls/1";
 /// The path that a CA asks for when it validates by HTTP, without the token.
 const PATH: &str = "/.well-known/acme-challenge/";
 
-/// See the module. Empty between orders.
+/// The responses to open ACME challenges. Empty between orders.
 #[derive(Debug, Default)]
 pub struct Challenges(Mutex<Answers>);
 

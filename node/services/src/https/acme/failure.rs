@@ -1,4 +1,4 @@
-//! Why an attempt brought no certificate, and what the operator can do about it.
+//! The causes of a failed certificate order, with advice for the operator.
 
 use std::error::Error as _;
 

@@ -32,12 +32,12 @@ use transport::Transport;
 pub use challenges::Challenges;
 pub use settings::{AcmeSettings, AcmeSettingsError};
 
-/// The longest sleep between two looks at the calendar, which jumps when a machine wakes up or its clock is set.
+/// The longest sleep between two checks of the wall clock, which jumps when a machine wakes up or its clock is set.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 /// The longest time for one attempt, from the first request to the certificate.
 const ATTEMPT: Duration = Duration::from_secs(600);
 
-/// See the module.
+/// The ACME client, which serves the stored certificate and renews it.
 pub struct AcmeClient {
     settings: AcmeSettings,
     papers: IdentityFiles,

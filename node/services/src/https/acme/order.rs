@@ -13,7 +13,7 @@ use super::failure::{Failure, refusal};
 use super::transport::Transport;
 use super::{AcmeClient, stored};
 
-/// How an order is polled while the CA works on it.
+/// The polling policy while the CA processes an order.
 const POLL: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::from_secs(240));
 /// Seconds between downloads of an issued certificate. It counts against rate limits, so one lost connection must not waste it.
 const DOWNLOAD_AGAIN: [u64; 3] = [1, 5, 25];

@@ -1,4 +1,5 @@
-//! When the CA is asked: the time of renewal, the waits after failures, and a budget of orders that restarts do not reset.
+//! The timing of requests to the CA: renewal, the waits after failures, and a budget of orders that restarts do not
+//! reset.
 
 use std::time::Duration;
 
@@ -15,10 +16,10 @@ const REFUSED: (Duration, Duration) = (Duration::from_secs(300), Duration::from_
 /// The most unsuccessful orders in an hour.
 const ORDERS: usize = 4;
 
-/// When to renew: after two thirds of the lifetime.
+/// Returns the renewal time: after two thirds of the lifetime.
 ///
-/// To a clock that is far ahead every new certificate looks due, so each is used for at least a tenth of its lifetime. An
-/// `obtained` in the future was noted by a clock that has been corrected since.
+/// To a clock that is far ahead every new certificate looks due, so each is used for at least a tenth of its lifetime.
+/// An `obtained` in the future came from a clock that has been corrected since.
 pub(super) fn renewal(validity: Validity, obtained: Timestamp, now: Timestamp) -> Timestamp {
     let due = validity.not_before.plus(validity.lifetime() * 2 / 3);
     if obtained > now { due } else { due.max(obtained.plus(validity.lifetime() / 10)) }
@@ -41,7 +42,8 @@ impl Backoff {
     }
 }
 
-/// What was asked of the CA since the last certificate. It is stored, so a crash loop does not use up the CA's rate limits.
+/// The orders sent to the CA since the last certificate. They are stored, so a crash loop does not use up the CA's rate
+/// limits.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Budget {
     /// The times of the latest orders, oldest first.

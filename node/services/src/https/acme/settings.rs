@@ -14,7 +14,7 @@ use ground::config;
 use ground::egress::OutboundProxy;
 use ground::world::outbound::{HttpClient, OutboundHttp, TrustedRoots};
 
-/// The largest file: room for a system's whole bundle of roots.
+/// The maximum file size, enough for a system's whole bundle of roots.
 const MAX_FILE: usize = 1 << 20;
 
 /// A file named in `[http.acme]` can't be used.
@@ -26,7 +26,7 @@ pub struct AcmeSettingsError {
     problem: String,
 }
 
-/// See the module.
+/// The settings of `[http.acme]`, with the files that it names.
 pub struct AcmeSettings {
     pub(super) subject: Subject,
     pub(super) contact: Option<String>,

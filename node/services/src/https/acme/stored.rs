@@ -19,12 +19,12 @@ pub(super) struct Stored {
     /// By directory URL. The account at an earlier CA stays, since its binding may have been good for one use.
     pub(super) accounts: BTreeMap<String, Account>,
     pub(super) certificate: Option<Certificate>,
-    /// What the budget was spent on.
+    /// The subject that the budget was spent on.
     pub(super) subject: Subject,
     pub(super) budget: Budget,
 }
 
-/// Which CA is asked for which names, sorted. A change calls for a new certificate.
+/// The CA and the sorted names of a certificate. A change requires a new certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Subject {
     pub(super) directory: String,

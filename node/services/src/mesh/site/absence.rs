@@ -1,4 +1,4 @@
-//! Whether a site without a connection is away, and why, in words. Owns no state.
+//! Whether a site without a connection is offline, with a description of the reason.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use wire::sites::{SiteAbsence, SiteHearsay};
 
 use super::shown::{before, period};
 
-/// How old a report by others may be. Summaries are slow in a large mesh, but news of a loss overtakes them.
+/// The maximum age of a report by other sites. Summaries are slow in a large mesh, but news of a loss overtakes them.
 const HEARSAY_COUNTS: Duration = Duration::from_secs(3 * 3600);
 
 /// Whether the signed statuses of a site reach this one only while the two are connected.
@@ -20,7 +20,7 @@ pub(super) fn is_out_of_range(there: &SitePlacement, here: &SitePlacement) -> bo
     there.region != here.region || there.is_metered || here.is_metered
 }
 
-/// What others report about a site that is running, if this site depends on such reports.
+/// Returns other sites' report about a running site, if this site depends on such reports.
 pub(super) fn hearsay(seen: &SitePresence, is_out_of_range: bool) -> Option<SiteHearsay> {
     let told = seen.seen?.hearsay.filter(|told| told.ago <= HEARSAY_COUNTS)?;
     (is_out_of_range && !seen.is_lost && !seen.fresh && seen.link.is_none()).then(|| SiteHearsay {
@@ -30,7 +30,7 @@ pub(super) fn hearsay(seen: &SitePresence, is_out_of_range: bool) -> Option<Site
     })
 }
 
-/// Since when a site is away, and why.
+/// Describes since when a site is offline, and why.
 pub(super) fn explained(seen: &SitePresence, is_out_of_range: bool, now: Timestamp) -> SiteAbsence {
     let absence = &seen.absence;
     let end = match absence.end {

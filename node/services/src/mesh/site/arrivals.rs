@@ -1,5 +1,5 @@
-//! When records arrived here, to ten minutes. What a stolen box writes it can date before its theft, but it can't have it arrive
-//! before. Owns the marks, which are kept in the node's settings.
+//! The local arrival times of records, to ten minutes. A stolen machine can backdate its records to before the theft,
+//! but can't make them arrive earlier. Owns the marks, which are stored in the node's settings.
 
 use std::time::Duration;
 
@@ -11,16 +11,17 @@ use storage::meta::MetaError;
 /// The setting that keeps the marks.
 const ARRIVALS: &str = "mesh.arrivals";
 
-/// How often a mark is made, if anything arrived.
+/// The interval between marks, if anything arrived.
 const EVERY: Duration = Duration::from_secs(10 * 60);
 
 /// Most marks. Beyond that they are thinned out, so that the gaps between them grow in proportion to their age.
 const MOST: usize = 1024;
 
-/// At each of these moments all up to that place of the store had arrived. Ascending.
+/// Ascending pairs of a time and the store's sequence number up to which all records had arrived by then.
 type Marks = Vec<(Timestamp, u64)>;
 
-/// What is known of when records arrived, seen from one moment: up to the first place before it, behind the second after it.
+/// The arrival bounds for one moment: records up to the first sequence number arrived before it, and those past the
+/// second after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Seen {
     before: u64,
@@ -28,7 +29,7 @@ pub(super) struct Seen {
 }
 
 impl Seen {
-    /// From nowhere: nothing is known.
+    /// No information about arrivals.
     pub(super) const UNKNOWN: Self = Self { before: 0, after: u64::MAX };
 
     fn from(marks: &Marks, moment: Timestamp) -> Self {
@@ -37,7 +38,7 @@ impl Seen {
         Self { before, after: marks.get(next).map_or(u64::MAX, |(_, place)| *place) }
     }
 
-    /// Whether what arrived by this place did so before the moment; `None`: it may have.
+    /// Whether the record with this sequence number arrived before the moment; `None` if unknown.
     pub(super) const fn had_arrived(self, place: u64) -> Option<bool> {
         if place <= self.before {
             Some(true)
@@ -48,16 +49,16 @@ impl Seen {
         }
     }
 
-    /// Whether one of the two places lies between these: then what is known is not the same for all between them.
+    /// Whether one of the two bounds lies within this range, so that its records do not all have the same result.
     pub(super) const fn divides(self, first: u64, last: u64) -> bool {
         (first < self.before && self.before < last) || (first < self.after && self.after < last)
     }
 }
 
-/// Adds a mark; whether anything had arrived since the last. `quiet`: when nothing had yet.
+/// Adds a mark, and returns whether anything had arrived since the last. `quiet` is a time at which nothing had yet.
 fn mark(marks: &mut Marks, quiet: Option<Timestamp>, now: Timestamp, place: u64) -> bool {
     let last = marks.last().copied();
-    // A clock that is behind the last mark says nothing.
+    // A clock that is behind the last mark is ignored.
     if last.is_some_and(|(at, last)| last >= place || at >= now) {
         return false;
     }
@@ -82,7 +83,7 @@ fn mark(marks: &mut Marks, quiet: Option<Timestamp>, now: Timestamp, place: u64)
 }
 
 impl Site {
-    /// Notes when records arrive, for as long as it is polled.
+    /// Records arrival times, for as long as it is polled.
     pub async fn mark_arrivals(&self) {
         let mut quiet = None;
         loop {
@@ -93,7 +94,7 @@ impl Site {
         }
     }
 
-    /// Makes a mark if anything has arrived; else notes when nothing had.
+    /// Adds a mark if anything has arrived; otherwise updates `quiet`.
     pub async fn mark_arrival(&self, quiet: &mut Option<Timestamp>) -> Result<(), MetaError> {
         let Some(picture) = (match self.member.get() {
             Some(member) => member.picture().await,
@@ -101,7 +102,7 @@ impl Site {
         }) else {
             return Ok(());
         };
-        // Cut off, it can't tell what had been written and was only late.
+        // A site that is cut off can't tell which records were already written and are merely late.
         if picture.agreed.is_none_or(|ago| ago > 2 * EVERY) {
             *quiet = None;
             return Ok(());
@@ -115,7 +116,7 @@ impl Site {
         Ok(())
     }
 
-    /// The clock is right: marks of later than now were made when it was not.
+    /// Drops marks from the future, which a wrong clock made. Called once the clock is right.
     pub(super) async fn forget_later_arrivals(&self) -> Result<(), MetaError> {
         let (mut marks, now) = (self.arrivals().await?, self.clock.now());
         if marks.last().is_some_and(|(at, _)| *at > now) {
@@ -130,12 +131,12 @@ impl Site {
         Ok(bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
     }
 
-    /// The place of the store up to which all records are known to have arrived by that moment.
+    /// The sequence number up to which all records are known to have arrived by that moment.
     pub(crate) async fn arrived_by(&self, moment: Timestamp) -> Result<u64, MetaError> {
         Ok(Seen::from(&self.arrivals().await?, moment).before)
     }
 
-    /// What had arrived at that moment.
+    /// Returns the arrival bounds for a moment.
     pub(super) async fn seen_at(&self, moment: Timestamp) -> Result<Seen, MeshError> {
         Ok(Seen::from(&self.arrivals().await?, moment))
     }

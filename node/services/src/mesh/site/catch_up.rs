@@ -17,7 +17,7 @@ use crate::mesh::accounts::At;
 
 const SETTING: &str = "mesh.catching_up";
 
-/// Between two checks. It doubles up to the second value.
+/// The interval between checks. It doubles up to the second value.
 const CHECK: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
 
 /// The longest wait for password verifiers, which follow the records. Some may be at sites that are offline.
@@ -55,7 +55,7 @@ impl Site {
         Ok(())
     }
 
-    /// Notes that the records have arrived.
+    /// Records that the catch-up has ended.
     pub(crate) async fn end_catch_up(&self) -> Result<(), MetaError> {
         if self.is_catching_up() {
             let stored = self.store.meta().put_setting(SETTING, Vec::new()).await;
@@ -65,7 +65,7 @@ impl Site {
         Ok(())
     }
 
-    /// Ends the catch-up after the first reconciliation with a site that has something to tell.
+    /// Ends the catch-up after the first reconciliation with a site that already has the mesh's records.
     pub async fn follow_catch_up(&self, directory: &Arc<Directory>) {
         let (mut pause, mut counts_from, mut deadline) = (CHECK.0, Duration::ZERO, None);
         while self.is_catching_up() {

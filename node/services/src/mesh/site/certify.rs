@@ -1,5 +1,5 @@
-//! The right to vouch for names by HTTPS certificates: this site's own, got from an authority long before it is used, and that
-//! of others, given here. Owns no state.
+//! CA certificates for sites' HTTPS names: requesting this site's own from an authority long before it is needed, and
+//! issuing those of other sites.
 
 use std::time::Duration;
 
@@ -16,25 +16,25 @@ use crate::mesh::ca::{Authority, Certified, NotCertified, SITE_DAYS, names_of, n
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"certify/1";
 
-/// Most bytes of the question: a public key.
+/// The maximum size of the request: a public key.
 const MAX_ASKED: usize = 128;
 
-/// Most bytes of the answer.
+/// The maximum size of the response.
 const MAX_ANSWER: usize = 32 * 1024;
 
-/// How long an authority may take to answer.
+/// The timeout for an authority's response.
 const ANSWER: Duration = Duration::from_secs(30);
 
-/// How often a site looks whether it is time.
+/// The interval between checks for renewal.
 const LOOK: Duration = Duration::from_secs(60 * 60);
 
-/// The same while it has none: at first, and at most.
+/// The first and the longest retry interval while the site has no certificate.
 const AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 
 /// Days left when it is renewed.
 const EARLY_DAYS: u64 = SITE_DAYS / 2;
 
-/// For which names a site of this grant may vouch; none: for any.
+/// Returns the names that a site with this grant may certify; any if empty.
 fn allowed(trust: &MeshTrust, grant: &RecordId, said: &Grant) -> Vec<String> {
     match trust.allows(grant, GrantAction::Issue, &ScopeId::trust(trust.mesh()), None) {
         true => Vec::new(),
@@ -43,7 +43,7 @@ fn allowed(trust: &MeshTrust, grant: &RecordId, said: &Grant) -> Vec<String> {
 }
 
 impl Site {
-    /// Sees to this site's right to vouch for its names for as long as it is polled.
+    /// Keeps this site's CA certificate current, for as long as it is polled.
     pub async fn keep_certified(&self) {
         let mut patience = AGAIN.0;
         loop {
@@ -58,21 +58,21 @@ impl Site {
             };
             tokio::select! {
                 () = self.clock.sleep(wait) => {}
-                // It may have got other names.
+                // Its names may have changed.
                 () = self.trust_changed(&trust) => {}
             }
         }
     }
 
-    /// Asks an authority when it is time; whether all is well.
+    /// Requests a certificate from an authority if one is due. Returns whether the certificate is in order.
     async fn see_to_certified(&self) -> bool {
         let (trust, me) = (self.records.trust(), self.store.meta().author());
-        // The same grant by which others receive this site; it may not write by it yet.
+        // The grant by which peers admit this site, which may not write under it yet.
         let Handshake::Full(own) = trust.handshake(&me, self.clock.now(), false) else { return false };
         let Some(grant) = trust.grant(&own) else { return false };
         let names = allowed(&trust, &own, grant);
         let present = self.certificates.authority();
-        // The CA of the whole mesh has nobody above it.
+        // The mesh's root CA has no issuer.
         let is_good = |certified: &Certified| {
             let lasts = certified.until > self.clock.now().plus(Duration::from_secs(EARLY_DAYS * 24 * 60 * 60));
             certified.chain.len() == 1 || (certified.names == names && lasts)
@@ -107,10 +107,10 @@ impl Site {
         Ok(())
     }
 
-    /// Answers a site that wants to vouch for its names.
+    /// Serves a site's request for a CA certificate.
     ///
     /// # Errors
-    /// What went wrong with the link.
+    /// A failure of the link.
     pub(crate) async fn certify_peer(&self, peer: NodeKey, exchange: Exchange) -> Result<(), StreamError> {
         let Exchange { mut send, mut recv, .. } = exchange;
         recv.allow(2 * MAX_ASKED as u64);

@@ -16,13 +16,13 @@ const REST: u32 = 20;
 /// The conflicts that nobody has resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConflictSummary {
-    /// How many.
+    /// The number of conflicts.
     pub count: usize,
     /// Whether counting stopped at its limit.
     pub more: bool,
     /// The subject of the oldest.
     pub oldest: String,
-    /// When the last side of the oldest was written.
+    /// The time at which the last side of the oldest was written.
     pub since: Option<Timestamp>,
 }
 

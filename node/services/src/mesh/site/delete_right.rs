@@ -1,4 +1,4 @@
-//! Which sites may delete what other sites pushed, and how invitations store that.
+//! The right to delete what other sites pushed, and its stored form in invitations.
 
 use protocol::identity::NodeKey;
 use protocol::record::{GrantAction, ScopeId};

@@ -1,4 +1,4 @@
-//! Rights that end: sites taken down, sites in other hands, authorities that are stopped for now. Owns no state.
+//! Revocation of retired and compromised sites, and suspension of authorities.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,28 +20,28 @@ use super::arrivals::Seen;
 use super::{MeshError, Operation, Site, names, newest, told};
 use storage::meta::{Act, EventDetail, RecordAt};
 
-/// Records looked at in one go when a node's are endorsed.
+/// The records read at once when a node's records are endorsed.
 const PAGE: usize = 4096;
 
-/// Records looked at in one go when those dated ahead are sought. Most scopes have none.
+/// The records read at once in the search for future-dated ones. Most scopes have none.
 const AHEAD_AT_ONCE: usize = 16;
 
 /// Times that were probably given in seconds: as milliseconds they lie before 1974, as seconds after 2000.
 pub const LIKELY_SECONDS: Range<u64> = 1_000_000_000..100_000_000_000;
 
-/// How a site ends.
+/// The reason that a site is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SiteEndReason {
-    /// It is taken down: what it wrote stands.
+    /// It is decommissioned. Its records stay valid.
     Retired,
-    /// It fell into other hands: nothing of it stands but what this site had received before.
+    /// It is compromised. Only the records that this site had received before stay valid.
     Compromised {
-        /// From when on it is not believed. `None`: as an earlier verdict says, or else from now.
+        /// The time from which it is distrusted. `None`: as in an earlier revocation, or else now.
         since: Option<Timestamp>,
     },
 }
 
-/// Who signs a verdict.
+/// The signer of a revocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VerdictSigner {
     /// This site, as an authority.
@@ -58,7 +58,7 @@ impl Site {
         if trust.is_above(&own, &node) { Ok(node) } else { Err(self.not_below(&trust, &node)) }
     }
 
-    /// Ends a site's rights.
+    /// Revokes a site.
     pub async fn end(&self, site: &str, ending: SiteEndReason, act: Act) -> Result<RemovedSite, MeshError> {
         let _turn = self.turn.lock().await;
         let node = self.removable(site)?;
@@ -95,7 +95,7 @@ impl Site {
     }
 
     async fn declare_compromised(&self, site: &str, order: VerdictOrder, act: &Act) -> Result<(), MeshError> {
-        // If only the thief's machines hold the level back, a first verdict shuts them out and a second has terms.
+        // If only the thief's machines hold the level back, a first revocation locks them out and a second has terms.
         for is_first in [true, false] {
             let trust = self.records.trust();
             let draft = self.draft(&trust, order).await?;
@@ -125,7 +125,7 @@ impl Site {
         Ok(())
     }
 
-    /// Checks an operator's request for a verdict: this site's right, the time, and that the name is unambiguous.
+    /// Checks an operator's request for a revocation: this site's right, the time, and that the name is unambiguous.
     pub(super) fn order(
         &self,
         trust: &MeshTrust,
@@ -151,7 +151,7 @@ impl Site {
                 "the time of the theft is in the future: check its time zone and unit".into(),
             ));
         }
-        // A late correction must not hit the box that replaced the stolen one.
+        // A late correction must not hit the machine that replaced the stolen one.
         let others = namesakes(trust, &node, site);
         if !others.is_empty()
             && (trust.lasting(&node).is_none() || since.is_some_and(|since| since < joined(trust, &node)))
@@ -166,7 +166,7 @@ impl Site {
         Ok(VerdictOrder { node, by: self.store.meta().author(), grant, since, now })
     }
 
-    /// Who may judge a node when this site may not.
+    /// Returns the error for a node that this site may not revoke, which says who may.
     pub(super) fn not_below(&self, trust: &MeshTrust, node: &NodeKey) -> MeshError {
         if *node == self.store.meta().author() {
             return MeshError::NotBelow("a site can't do this to itself; to leave, run `portolan mesh leave`".into());
@@ -187,7 +187,7 @@ impl Site {
         })
     }
 
-    /// Everything a node wrote that is here, one by one.
+    /// Visits each local record that a node wrote.
     pub(super) async fn each_of(&self, node: NodeKey, mut look: impl FnMut(&Record) + Send) -> Result<(), MeshError> {
         self.each_seen(Seen::UNKNOWN, |held, _| {
             if held.record.author() == node {
@@ -197,7 +197,7 @@ impl Site {
         .await
     }
 
-    /// Every record here, and whether it had arrived at the moment from which it is seen; `None`: it may have.
+    /// Visits each local record, with whether it had arrived by the moment of `seen`; `None` if unknown.
     pub(super) async fn each_seen(
         &self,
         seen: Seen,
@@ -220,7 +220,7 @@ impl Site {
         }
     }
 
-    /// The last places of a node as known here.
+    /// The last positions of a node that are known here.
     pub(super) async fn places_of(&self, node: NodeKey) -> Result<Vec<Position>, MeshError> {
         let mut last: BTreeMap<Incarnation, u64> = BTreeMap::new();
         self.each_of(node, |record| {
@@ -233,7 +233,7 @@ impl Site {
         Ok(last.into_iter().map(|(incarnation, seq)| Position { incarnation, seq }).collect())
     }
 
-    /// A draft that has seen every record here.
+    /// Drafts a revocation from all local records.
     pub(super) async fn draft<'a>(
         &self,
         trust: &'a MeshTrust,
@@ -249,7 +249,7 @@ impl Site {
         Ok(draft)
     }
 
-    /// The first moment from `now` on that follows the records here. Those of a fast clock are taken before their time, and
+    /// The first moment from `now` on that follows all local records. Records from a fast clock are accepted early, and
     /// this site dates its own after them.
     async fn after_all_records(&self, trust: &MeshTrust, now: Timestamp) -> Result<Timestamp, MeshError> {
         let (meta, latest, mut moment) = (self.store.meta(), now.plus(TOLERATED_AHEAD), now);
@@ -267,7 +267,7 @@ impl Site {
         Ok(moment)
     }
 
-    /// Writes the endorsement lists of a verdict, and returns the revocations that name them.
+    /// Writes the endorsement lists for a site's removal, and returns the revocations that name them.
     pub(super) async fn write_lists(
         &self,
         draft: &VerdictDraft<'_>,
@@ -306,17 +306,17 @@ impl Site {
     }
 }
 
-/// When a node was first admitted.
+/// The time at which a node was first admitted.
 pub(super) fn joined(trust: &MeshTrust, node: &NodeKey) -> Timestamp {
     trust.grants_of(node).filter_map(|id| Some(trust.grant(&id)?.not_before)).min().unwrap_or(Timestamp(0))
 }
 
-/// The other nodes whose site was called so.
+/// The other nodes that had this site name.
 pub(super) fn namesakes(trust: &MeshTrust, node: &NodeKey, site: &str) -> Vec<NodeKey> {
     names(trust).into_iter().filter(|(other, name)| other != node && name == site).map(|(other, _)| other).collect()
 }
 
-/// Sites that are in by a grant this node gave, or one under it.
+/// The member sites whose grants this node issued, directly or indirectly.
 pub(super) fn under(trust: &MeshTrust, node: &NodeKey) -> Vec<(NodeKey, String)> {
     let is_under = |(other, _): &(NodeKey, String)| {
         let above = trust.lasting(other).map(|grant| trust.path(&grant)).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The site's part with machines that ask by an enrolment key. Owns no state: the list is kept in the node's settings.
+//! The site's handling of machines that ask to join with an enrolment key. The list is stored in the node's settings.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -24,20 +24,20 @@ use storage::meta::MetaError;
 /// The setting that keeps the list.
 const ENROLMENT: &str = "mesh.enrolment";
 
-/// A key to make.
+/// The parameters of a new enrolment key.
 #[derive(Clone, Debug)]
 pub struct NewEnrolmentKey {
-    /// What it is called, for people.
+    /// Its display name.
     pub name: String,
-    /// Facts about all sites that come by it.
+    /// The labels of all sites that join with it.
     pub labels: BTreeMap<String, String>,
-    /// Which projects they are for: names, or beginnings of names followed by `*`; none: all.
+    /// The projects that they are for: names, or prefixes followed by `*`; all if empty.
     pub projects: Vec<String>,
     /// Whether they may delete what other sites pushed.
     pub may_delete: bool,
-    /// How long it is good.
+    /// Its lifetime.
     pub good_for: Duration,
-    /// Where this node can be reached, when not as configured.
+    /// This node's addresses, if they differ from the configured ones.
     pub addresses: Vec<PeerAddress>,
 }
 
@@ -62,7 +62,7 @@ impl Site {
         Ok(self.store.meta().put_setting(ENROLMENT, bytes).await?)
     }
 
-    /// Makes a key by which any number of machines may ask; the token for all of them.
+    /// Creates a key with which any number of machines may ask to join, and returns their shared token.
     pub async fn enrol(&self, enrol: NewEnrolmentKey) -> Result<InvitationToken, MeshError> {
         self.issues()?;
         self.running()?;
@@ -88,7 +88,7 @@ impl Site {
         Ok(self.token(addresses, secret, expires))
     }
 
-    /// A newcomer without an invitation: it asks by a key, or is nobody.
+    /// Handles a joining machine without an invitation, which must present an enrolment key.
     pub(super) async fn enrolled(
         &self,
         newcomer: NodeKey,
@@ -132,7 +132,7 @@ impl Site {
         self.write_first_grant(grant, machine.may_delete, reads).await
     }
 
-    /// Lets a machine in that waits; what its site is called. It hears of it when it asks next.
+    /// Approves a waiting machine, and returns its site name. The machine learns of it at its next request.
     pub async fn approve(
         &self,
         asked: &str,
@@ -158,7 +158,7 @@ impl Site {
         Ok(site)
     }
 
-    /// Turns a machine away that waits. It may ask again as long as its key is good.
+    /// Rejects a waiting machine. It may ask again while its key is valid.
     pub async fn deny(&self, asked: &str) -> Result<(), MeshError> {
         let _turn = self.turn.lock().await;
         let mut enrolment = self.enrolment(self.clock.now()).await?;
@@ -167,7 +167,7 @@ impl Site {
         self.keep_enrolment(&enrolment).await
     }
 
-    /// Takes an invitation back that nobody has used, or an enrolment key with all who ask by it.
+    /// Withdraws an unused invitation, or an enrolment key with all its pending requests.
     pub async fn withdraw(&self, name: &str) -> Result<(), MeshError> {
         let _turn = self.turn.lock().await;
         let mut invitations = self.invitations().await?;
@@ -186,7 +186,7 @@ impl Site {
         self.keep_enrolment(&enrolment).await
     }
 
-    /// Who is asked for, and who asks.
+    /// Lists the pending invitations and join requests.
     pub async fn pending(&self) -> Result<PendingJoins, MeshError> {
         let now = self.clock.now();
         let enrolment = self.enrolment(now).await?;

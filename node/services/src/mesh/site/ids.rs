@@ -1,31 +1,32 @@
-//! Ids of users, groups and projects, which sites make without asking each other: each has blocks of its own, given to it by
-//! whoever let it in. Owns no state: the grants say who has which.
+//! Id blocks, from which sites allocate the ids of users, groups and projects without coordination. Each site gets its
+//! blocks from the site that admitted it, and the grants record them.
 
 use protocol::trust::{IdBlock, MeshTrust};
 
 use super::Site;
 
-/// Blocks of ids an authority gets to share out.
+/// The id blocks that an authority gets to distribute.
 pub(super) const AUTHORITY_BLOCKS: u32 = 64;
 
 impl Site {
-    /// The ids this site may share out.
+    /// The ids that this site may distribute.
     pub(super) fn shared_ids(&self, trust: &MeshTrust) -> IdBlock {
         trust.ids(&self.store.meta().membership().grant)
     }
 }
 
-/// How many blocks of ids a site gets.
+/// The number of id blocks that a site gets.
 pub(super) const fn blocks(authority: bool) -> usize {
     if authority { AUTHORITY_BLOCKS as usize } else { 1 }
 }
 
-/// Where blocks of these ids begin that no site has, ascending. Whoever shares them out gives out the first block itself.
+/// Returns the starts of the unassigned blocks within `shared`, ascending. The distributing site uses the first block
+/// itself.
 pub(super) fn free_blocks(trust: &MeshTrust, shared: IdBlock) -> Vec<u32> {
     let mut taken = vec![shared.own()];
     for node in trust.nodes() {
         let blocks = trust.grants_of(&node).map(|grant| trust.ids(&grant));
-        // One that has all of these got them to share out.
+        // A site that has all of these got them to distribute.
         taken.extend(blocks.filter(|other| !other.includes(shared)));
     }
     let firsts = (0..shared.count / IdBlock::SIZE).map(|number| shared.first + number * IdBlock::SIZE);
@@ -36,7 +37,7 @@ pub(super) fn free_blocks(trust: &MeshTrust, shared: IdBlock) -> Vec<u32> {
     firsts.filter(is_free).collect()
 }
 
-/// The first of them, or the first run of as many as an authority gets.
+/// Returns the first free block, or for an authority the first long enough run.
 pub(super) fn free_ids(trust: &MeshTrust, shared: IdBlock, authority: bool) -> Option<IdBlock> {
     let count = u32::try_from(blocks(authority)).ok()? * IdBlock::SIZE;
     let free = free_blocks(trust, shared);

@@ -17,13 +17,13 @@ use storage::meta::MetaError;
 /// The setting that keeps invitations.
 const INVITATIONS: &str = "mesh.invitations";
 
-/// Most invitations kept; used and expired ones make room.
+/// The most stored invitations. Used and expired ones are evicted.
 pub(super) const MAX_INVITATIONS: usize = 1024;
 
 /// Most sites invited at once.
 const MAX_AT_ONCE: usize = 256;
 
-/// Longest an invitation is good.
+/// The maximum lifetime of an invitation.
 pub(super) const MAX_INVITED: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// Most characters of the name of a site, of a label's name, and of its value.
@@ -35,32 +35,32 @@ const MAX_LABELS: usize = 32;
 /// A site to invite.
 #[derive(Clone, Debug)]
 pub struct SiteToInvite {
-    /// What it is to be called.
+    /// Its name.
     pub site: String,
-    /// Facts about it.
+    /// Its labels.
     pub labels: BTreeMap<String, String>,
-    /// Which projects it is for: names, or beginnings of names followed by `*`; none: all.
+    /// The projects that it is for: names, or prefixes followed by `*`; all if empty.
     pub projects: Vec<String>,
-    /// Whether it is to take others in.
+    /// Whether it may admit other sites.
     pub authority: bool,
     /// Whether it may delete what other sites pushed. An authority always may.
     pub may_delete: bool,
-    /// How long the invitation is good.
+    /// The lifetime of the invitation.
     pub good_for: Duration,
-    /// Where this node can be reached, when not as configured.
+    /// This node's addresses, if they differ from the configured ones.
     pub addresses: Vec<PeerAddress>,
 }
 
-/// Invitations while some are added: all that has to be looked at for each.
+/// The state against which each new invitation is checked.
 struct Adding {
     invitations: Vec<Invitation>,
     names: BTreeSet<String>,
-    /// Blocks of ids that are left when all that are invited come.
+    /// The id blocks left if all invited sites join.
     blocks: usize,
 }
 
 impl Site {
-    /// Invites a site; the token to hand to its machine.
+    /// Invites a site, and returns the token for its machine.
     pub async fn invite(&self, invite: SiteToInvite) -> Result<InvitationToken, MeshError> {
         self.issues()?;
         self.running()?;
@@ -95,7 +95,7 @@ impl Site {
         Ok(tokens)
     }
 
-    /// A revoked authority is not told so; it only notices that the others refuse it.
+    /// A revoked authority is not notified; it only notices that the others refuse it.
     async fn check_not_refused(&self) -> Result<(), MeshError> {
         let Some(member) = self.member() else { return Ok(()) };
         let refusing = member.picture().await.map(|picture| picture.refused_by).unwrap_or_default();
@@ -163,7 +163,7 @@ impl Site {
         InvitationToken { root: meta.membership().root, inviter: meta.author(), addresses, secret, expires }
     }
 
-    /// Where a newcomer is told to go.
+    /// Returns the addresses to give to a joining machine.
     pub(super) fn reached_at(&self, asked: Vec<PeerAddress>) -> Result<Vec<PeerAddress>, MeshError> {
         let own = || self.named().iter().chain(&self.advertised).take(MAX_ADDRESSES).copied().collect();
         let addresses: Vec<PeerAddress> = if asked.is_empty() { own() } else { asked };
@@ -190,7 +190,7 @@ impl Site {
     }
 }
 
-/// Checks what is said of a site, and says over what it is to have rights.
+/// Validates a site's name, labels and projects, and returns the extent of its rights.
 pub(super) fn check(
     site: &str,
     labels: &BTreeMap<String, String>,

@@ -29,23 +29,23 @@ use storage::meta::{Act, MetaError, MetaStore};
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"leave/1";
 
-/// The setting with the grant under which this site was let go, when it was.
+/// The setting that holds the grant under which this site left, if it has.
 const LEFT: &str = "mesh.left";
 
-/// Most bytes of the question.
+/// The maximum size of the request.
 const MAX_ASK: usize = 64 * 1024;
 
-/// How long a site tries to leave.
+/// The timeout for leaving.
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// How long it waits for what it wrote to arrive.
+/// The wait for this site's records to arrive.
 const AGAIN: Duration = Duration::from_secs(2);
 
-/// After so many rounds in which all who answer shut the door, this site is out: an authority retired it, which nobody could
-/// tell it.
+/// The number of rounds in which all responding sites refuse this one, after which it counts as removed: an authority
+/// retired it, and no site could notify it.
 const SHUT: usize = 2;
 
-/// How long requests that were on their way have to come to their end before that is looked at.
+/// The time for in-flight requests to finish before the check runs.
 const SETTLES: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,15 +55,15 @@ enum Answer {
     NotHere,
 }
 
-/// A farewell, said.
+/// A written departure record.
 struct Words {
-    /// How far this site's records go when it is the last of them.
+    /// This site's record positions if the departure is its last record.
     places: Vec<Position>,
-    /// As it travels.
+    /// The encoded request.
     question: Vec<u8>,
 }
 
-/// Ends the time in which nothing is changed, however the leaving ends.
+/// A guard that ends the write freeze, whatever the outcome of leaving.
 struct Stays<'a>(&'a AtomicBool);
 
 impl Drop for Stays<'_> {
@@ -73,13 +73,13 @@ impl Drop for Stays<'_> {
 }
 
 impl Site {
-    /// Takes this site out of the mesh, once an authority has all it wrote; what that authority's site is called. The node
-    /// goes on serving what it has. Nothing is changed here meanwhile: the mesh would never take it in.
+    /// Takes this site out of the mesh once an authority has all its records, and returns that authority's site name.
+    /// The node goes on serving what it has. Writes are frozen meanwhile, because the mesh would never accept them.
     ///
     /// `check` may refuse the departure. It runs when no more changes arrive, and again if a late one does.
     ///
     /// # Errors
-    /// [`MeshError`]; then it is still in.
+    /// [`MeshError`]; then the site is still a member.
     pub async fn leave<F>(&self, act: Act, check: impl Fn() -> F) -> Result<String, MeshError>
     where
         F: Future<Output = Result<(), MeshError>>,
@@ -87,13 +87,13 @@ impl Site {
         self.leaves.store(true, Ordering::SeqCst);
         let _stays = Stays(&self.leaves);
         let above = self.take_leave_of(act, check).await?;
-        // The verdict itself may never come to who is cut off by it.
+        // The revocation itself may never reach the site that it cuts off.
         let meta = self.store.meta();
         meta.put_setting(LEFT, meta.membership().grant.0.to_vec()).await?;
         Ok(above)
     }
 
-    /// As if it were leaving.
+    /// Marks the site as leaving.
     #[cfg(any(test, feature = "testing"))]
     pub fn begins_to_leave(&self) {
         self.leaves.store(true, Ordering::SeqCst);
@@ -105,7 +105,7 @@ impl Site {
         self.leaves.load(Ordering::SeqCst)
     }
 
-    /// The authorities that can let this site go; at least one.
+    /// The authorities that can accept this site's departure; at least one.
     pub(crate) fn authorities_above(&self) -> Result<Vec<NodeKey>, MeshError> {
         self.running()?;
         let (meta, me) = (self.store.meta(), self.store.meta().author());
@@ -132,7 +132,7 @@ impl Site {
         let (mut end, mut is_checked) = (self.clock.monotonic() + WITHIN, false);
         let (mut heard_out, mut said, mut shut) = (BTreeSet::new(), None, 0);
         while self.clock.monotonic() < end {
-            // What was on its way when nothing more was let in may have come after it.
+            // A write that was in flight when the freeze began may have landed after the departure record.
             let is_last = self.last_words(&mut said, &act).await?;
             let Some(Words { question, .. }) = said.as_ref().filter(|_| is_last) else {
                 is_checked = false;
@@ -154,12 +154,12 @@ impl Site {
                             heard_out.insert(*authority);
                             ask(send, recv, question).await
                         }
-                        // Who is out is cut off, and the answer may be lost with that.
+                        // A removed site is cut off, and the response may be lost with the link.
                         Err(HelloError::RefusedByPeer(CloseCode::NOT_ADMITTED)) if heard_out.contains(authority) => {
                             Some(Answer::Out)
                         }
                         Err(HelloError::RefusedByPeer(CloseCode::NOT_ADMITTED)) => {
-                            // Whose grant has lapsed is still let in to renew it.
+                            // A site whose grant has lapsed may still connect to renew it.
                             match member.link_to_renew(*authority).await {
                                 Ok(link) => {
                                     heard = true;
@@ -177,7 +177,7 @@ impl Site {
                     answer = asked => answer,
                     () = self.clock.sleep(WITHIN / 4) => None,
                 };
-                // The verdict itself may have come before that.
+                // The revocation itself may have arrived first.
                 let is_out = || meta.trust().sound_grants(&me).next().is_none();
                 if answer == Some(Answer::Out) || is_out() {
                     return Ok(name_of(authority).unwrap_or_default());
@@ -200,7 +200,7 @@ impl Site {
         ))
     }
 
-    /// Says farewell, unless the last one still is all there is; whether it is.
+    /// Writes a departure record, unless the previous one is still this site's last record. Returns whether it is.
     async fn last_words(&self, said: &mut Option<Words>, act: &Act) -> Result<bool, MeshError> {
         let (meta, me) = (self.store.meta(), self.store.meta().author());
         let last = self.places_of(me).await?;
@@ -220,10 +220,10 @@ impl Site {
         Ok(false)
     }
 
-    /// Takes a site out that says farewell.
+    /// Removes a site that announces its departure.
     ///
     /// # Errors
-    /// What went wrong with the link.
+    /// A failure of the link.
     pub(crate) async fn take_leave(&self, peer: NodeKey, exchange: Exchange) -> Result<(), MeshError> {
         let broken = |error: StreamError| MeshError::Unreached(error.to_string());
         let Exchange { mut send, mut recv, .. } = exchange;
@@ -272,11 +272,11 @@ impl Site {
     }
 }
 
-/// Compares a farewell with the records of its author that are here.
+/// Compares a departure record with the local records of its author.
 struct FarewellTally {
-    /// For each incarnation, the last position that the farewell names and the number of records up to it.
+    /// For each incarnation, the last position that the departure names and the number of records up to it.
     named: BTreeMap<Incarnation, (u64, u64)>,
-    /// A record that the farewell omits would become void, and no verdict could restore it.
+    /// A record that the departure omits would become void, and no revocation could restore it.
     omits_records: bool,
 }
 
@@ -299,7 +299,7 @@ impl FarewellTally {
     }
 }
 
-/// Whether this node was let go from the mesh it is in, which may not have been told it otherwise.
+/// Whether this node has left its mesh. It may have received no other notice of that.
 pub async fn has_left(meta: &dyn MetaStore) -> Result<bool, MetaError> {
     Ok(meta.setting(LEFT).await?.is_some_and(|grant| grant == meta.membership().grant.0))
 }
@@ -310,13 +310,13 @@ async fn ask(mut send: Send, mut recv: Recv, question: &[u8]) -> Option<Answer> 
     send.finish().await.ok()?;
     match recv.next_within(16).await {
         Ok(answer) => canonical::decode(&answer?).ok(),
-        // Who is out is cut off, and that may be faster than the answer.
+        // A removed site is cut off, which may happen before the response arrives.
         Err(StreamError::Ended(LinkEnd::Theirs(CloseCode::DROPPED))) => Some(Answer::Out),
         Err(_) => None,
     }
 }
 
-/// A farewell that the node itself has signed.
+/// Parses a departure record that the node itself has signed.
 fn read(frame: &[u8], by: &NodeKey) -> Option<(StoredRecord, Farewell)> {
     let sheet: Option<EncodedRecord> = canonical::decode(frame).ok()?;
     let EncodedRecord { record, value } = sheet?;

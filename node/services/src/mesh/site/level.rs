@@ -1,5 +1,5 @@
-//! This site's part in the level of the mesh: it states what it reads, and pins the level if it is an authority.
-//! [`protocol::trust::LevelSurvey`] decides. An authority also writes its receipts here. Owns no state.
+//! This site's part in the level of the mesh: it states the level that it reads, and pins the level if it is an
+//! authority. [`protocol::trust::LevelSurvey`] decides. An authority also writes its receipts here.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use protocol::record::{RecordKind, ValueLayout as _};
 use super::leaving::has_left;
 use super::{MeshError, Site};
 
-/// How soon a write is tried again that failed.
+/// The retry delay after a failed write.
 const RETRY: Duration = Duration::from_secs(60);
 
 impl Site {
@@ -35,7 +35,7 @@ impl Site {
         due.retain(|(kind, _)| *kind != RecordKind::LEVEL || !*has_stated);
         let receipt = meta.trust().receipt_due(&meta.author(), &meta.membership().grant);
         due.extend(receipt.map(|receipt| (RecordKind::RECEIPT, receipt.to_bytes())));
-        // A record after the site's farewell would be void.
+        // A record after the site's departure would be void.
         if due.is_empty() || self.leaves.load(Ordering::SeqCst) || has_left(meta).await? {
             return Ok(());
         }

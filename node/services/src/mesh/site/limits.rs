@@ -1,4 +1,4 @@
-//! What an operator is told about a site that is at or near a limit on its records. Owns no state.
+//! Operator warnings about a site that is at or near a limit on its records.
 
 use mesh::member::RecordLimitState;
 use protocol::allowance::{DEFAULT_LIMIT, LIMIT_LABEL, RECORD_WEIGHT, RecordAllowance};

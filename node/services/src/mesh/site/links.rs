@@ -1,5 +1,5 @@
-//! The links of the whole mesh. Each site is asked for its own, and only while somebody looks: an idle mesh sends nothing
-//! for this. Owns the last report of each site.
+//! The links of the whole mesh. Each site is polled for its own, and only on demand: an idle mesh sends nothing for
+//! this. Owns the last report of each site.
 
 mod report;
 
@@ -21,13 +21,13 @@ use report::{LinkReport, MAX_REPORT, merged};
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"links/1";
 
-/// How often a connected site is asked at most.
+/// The shortest polling interval for a connected site.
 const CONNECTED: Duration = Duration::from_secs(5);
 
-/// How often a site is asked that must be dialled, or that gave no answer.
+/// The polling interval for a site that must be dialled, or that did not respond.
 const DIALLED: Duration = Duration::from_secs(60);
 
-/// How often a metered site asks its neighbours. It dials nobody for this.
+/// The interval at which a metered site polls its neighbours. It dials nobody for this.
 const METERED: Duration = Duration::from_secs(600);
 
 /// A report is dropped when a new one has been due for this long.
@@ -36,16 +36,16 @@ const OVERDUE: Duration = Duration::from_secs(120);
 /// Sites that are asked at once.
 const AT_ONCE: usize = 16;
 
-/// How long one site may take, including the dial.
+/// The timeout for one site, including the dial.
 const ANSWER: Duration = Duration::from_secs(4);
 
-/// After this time a round asks no further site. The next look starts another.
+/// The time after which a round polls no further site. The next caller starts another.
 const ROUND: Duration = Duration::from_secs(5);
 
-/// How long a caller waits for the round.
+/// The time that a caller waits for the round.
 const WAIT: Duration = Duration::from_millis(1500);
 
-/// The outcome of the last question to a site.
+/// The outcome of the last request to a site.
 #[derive(Debug)]
 struct Asked {
     at: Duration,
@@ -72,7 +72,7 @@ struct State {
     round: Weak<Round>,
 }
 
-/// See the module.
+/// The cached link reports of other sites.
 #[derive(Debug, Default)]
 pub(super) struct LinkReports(Mutex<State>);
 
@@ -82,7 +82,7 @@ impl LinkReports {
     }
 }
 
-/// How often a site is asked; `None`: never.
+/// Returns a site's polling interval; `None`: never.
 fn interval(site: &SiteOverview, is_metered_here: bool) -> Option<Duration> {
     if site.here || site.metered {
         return None;
@@ -123,7 +123,8 @@ fn names<'a>(sites: &BTreeMap<NodeKey, &'a SiteOverview>) -> BTreeMap<NodeKey, &
 }
 
 impl Site {
-    /// The links of the mesh, as far as they are known within a short wait. The questions run in `scope` and may outlast it.
+    /// The links of the mesh, as far as they are known within a short wait. The requests run in `scope` and may outlast
+    /// it.
     pub async fn links(self: &Arc<Self>, scope: &TaskScope) -> MeshLinks {
         let (mesh, me) = (self.shown().await, self.store.meta().author());
         let present = present(&mesh);
@@ -187,7 +188,7 @@ impl Site {
         }
     }
 
-    /// `None` from a site that can't be reached or does not know the question.
+    /// Requests a site's report; `None` if it is unreachable or does not support the exchange.
     async fn ask_for_links(&self, site: NodeKey) -> Option<LinkReport> {
         let link = self.member()?.link_for_question(site).await.ok()?;
         let (send, mut recv) = link.open(HEAD).await.ok()?;
@@ -196,10 +197,10 @@ impl Site {
         LinkReport::parse(&recv.next_within(MAX_REPORT).await.ok()??, self.clock.now())
     }
 
-    /// Tells a peer about this site's links.
+    /// Sends this site's link report to a peer.
     ///
     /// # Errors
-    /// What went wrong with the link.
+    /// A failure of the link.
     pub(crate) async fn tell_links(&self, exchange: Exchange) -> Result<(), StreamError> {
         let mut send = exchange.send;
         send.send(self.own_report().await.encode().into()).await?;

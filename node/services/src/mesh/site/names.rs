@@ -1,5 +1,5 @@
-//! Sites whose address changes have a name (`mesh.advertise`): it is looked up while they are not there. What it leads to is tried
-//! like any address: who answers has to prove its key. Owns nothing; names are kept in the node's settings.
+//! DNS names of sites whose address changes (`mesh.advertise`). A name is resolved while its site is missing. The
+//! result is tried like any address: the peer has to prove its key. The names are stored in the node's settings.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,33 +17,33 @@ use storage::meta::MetaError;
 /// The setting that keeps them.
 const NAMES: &str = "mesh.names";
 
-/// How often it is looked whether somebody is missing.
+/// The interval between checks for missing sites.
 const LOOK: Duration = Duration::from_secs(30);
 
-/// How long an answer may take.
+/// The timeout of a lookup.
 const WITHIN: Duration = Duration::from_secs(5);
 
-/// Most sites whose names are kept, and most looked up in one go.
+/// The most sites whose names are stored, and the most resolved in one round.
 const MOST: usize = 1024;
 const AT_ONCE: usize = 16;
 
-/// Most addresses that one name may mean.
+/// The most addresses used for one name.
 const MOST_MEANT: usize = 4;
 
-/// `quic:NAME:PORT`, as a site says it of itself.
+/// Formats `quic:NAME:PORT`, as a site advertises itself.
 #[must_use]
 pub fn said(name: &str) -> String {
     format!("quic:{name}")
 }
 
-/// The name and port in such a word; nothing when it is an address.
+/// Parses the name and port of an advertised address; `None` for an IP address.
 fn named(word: &str) -> Option<(&str, u16)> {
     let at = word.strip_prefix("quic:").filter(|at| at.parse::<SocketAddr>().is_err())?;
     let (name, port) = at.rsplit_once(':')?;
     Some((name, port.parse().ok()?)).filter(|_| ground::config::is_name(name))
 }
 
-/// What a name means now.
+/// Resolves a name.
 async fn meant(network: &dyn Network, name: &str, port: u16) -> Vec<PeerAddress> {
     let found = network.resolve(name).await.unwrap_or_else(|error| {
         tracing::debug!(name, %error, "the name of a site means nothing now");
@@ -61,7 +61,7 @@ impl Site {
             for (name, port) in own.iter().filter_map(|own| own.rsplit_once(':')) {
                 at.extend(self.in_time(meant(network, name, port.parse().unwrap_or(0))).await);
             }
-            // A machine often means itself by its own name.
+            // A machine often resolves its own name to loopback.
             at.retain(|(PeerAddress::Quic(at) | PeerAddress::Tcp(at))| {
                 !at.ip().is_loopback() && !at.ip().is_unspecified()
             });
@@ -99,7 +99,7 @@ impl Site {
             |site: &&SitePresence| site.link.is_none() && (is_cut_off || !site.fresh) && names.contains_key(&site.key);
         let mut missing: Vec<&SitePresence> = picture.sites.iter().filter(is_missing).collect();
         if !missing.is_empty() {
-            // Each has its turn.
+            // Rotate, so that every site gets a turn.
             let turn = usize::try_from(self.random() % missing.len() as u64).unwrap_or(0);
             missing.rotate_left(turn);
         }
@@ -113,7 +113,7 @@ impl Site {
     }
 }
 
-/// Notes what sites say they are called.
+/// Records the names that sites advertise.
 fn learn(names: &mut BTreeMap<NodeKey, Vec<String>>, picture: &MeshSnapshot) {
     for site in &picture.sites {
         let Some(status) = &site.status else { continue };

@@ -1,5 +1,5 @@
-//! The preview of a verdict: which sites, projects, tags and images go, stay and come back. It compares the view under
-//! the present trust with the view under the trust after the verdict, and writes nothing. Owns no state.
+//! The preview of a revocation: the sites, projects, tags and images that go, stay and come back. It compares the view
+//! under the current trust with the view after the revocation, and writes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use super::{MeshError, Site, names};
 /// Most items named in each list.
 const MAX_NAMED: usize = 100;
 
-/// Most topics compared: so many whose records change, and so many more whose records stay.
+/// The most topics compared. It applies separately to those whose records change and those whose records stay.
 const MAX_TOPICS: usize = 20_000;
 
 /// Most memory for their versions.
@@ -28,7 +28,7 @@ const MAX_BYTES: usize = 128 << 20;
 /// The memory of a record and its place in two views, without its value.
 const RECORD_BYTES: usize = 1024;
 
-/// What a verdict does to the records of this site.
+/// The effect of a revocation on this site's records.
 #[derive(Default)]
 struct Survey {
     /// The topics with a record that becomes void or valid.
@@ -36,7 +36,7 @@ struct Survey {
     /// The topics with a record that stays valid, which the node wrote or asked for.
     kept: BTreeSet<Topic>,
     written: BTreeMap<Option<String>, AffectedRecords>,
-    /// Records that should stay, and that another verdict voids.
+    /// Records that should stay, and that another revocation voids.
     overruled: u64,
     /// Whether a bound was reached.
     is_partial: bool,
@@ -62,10 +62,10 @@ impl SiteChanges {
 }
 
 impl Site {
-    /// The effect of declaring a site compromised. Changes nothing.
+    /// Previews the effect of declaring a site compromised. Changes nothing.
     ///
     /// # Errors
-    /// [`MeshError`], as the verdict itself.
+    /// [`MeshError`], as for the revocation itself.
     pub async fn outlook(
         &self,
         site: &str,
@@ -180,7 +180,7 @@ impl Site {
         Ok(survey)
     }
 
-    /// All versions of the topics and of their projects. Removes the topics for which there is no room.
+    /// Loads all versions of the topics and of their projects. Removes the topics that exceed the memory limit.
     async fn versions(&self, topics: &mut BTreeSet<Topic>) -> Result<RecordSet, MeshError> {
         let mut projects: BTreeSet<Topic> = topics.iter().map(|topic| Topic::project(topic.scope)).collect();
         let (mut records, mut bytes) = (RecordSet::default(), 0);

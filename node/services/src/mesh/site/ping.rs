@@ -1,4 +1,4 @@
-//! How far away a site is: the same bytes there and back, over the connection the two have or make. Owns no state.
+//! The round-trip time to a site, measured by an echo over an existing or new connection.
 
 use std::time::Duration;
 
@@ -10,16 +10,16 @@ use super::{MeshError, Site};
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"ping/1";
 
-/// How often it is tried.
+/// The number of probes.
 const TIMES: u8 = 3;
 
-/// Longest it may take.
+/// The overall timeout.
 const WITHIN: Duration = Duration::from_secs(15);
 
-/// Most bytes said back.
+/// The most bytes echoed.
 const MAX_SAID: usize = 64;
 
-/// What carries a connection, as a word.
+/// The name of a link's transport.
 pub(super) const fn word(path: LinkTransport) -> &'static str {
     match path {
         LinkTransport::Quic => "quic",
@@ -30,7 +30,7 @@ pub(super) const fn word(path: LinkTransport) -> &'static str {
 }
 
 impl Site {
-    /// Asks a site whether it is there.
+    /// Pings a site.
     pub async fn ping(&self, site: &str) -> Result<SitePing, MeshError> {
         let member = self.running()?;
         let node = self.node_of(&self.records.trust(), site)?;
@@ -59,10 +59,10 @@ impl Site {
     }
 }
 
-/// Says back what a peer says.
+/// Echoes a peer's frames.
 ///
 /// # Errors
-/// What went wrong with the link.
+/// A failure of the link.
 pub(crate) async fn answer(exchange: Exchange) -> Result<(), StreamError> {
     let Exchange { mut send, mut recv, .. } = exchange;
     recv.allow(4 * MAX_SAID as u64);

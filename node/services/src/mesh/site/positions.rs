@@ -1,5 +1,5 @@
-//! The exchange `positions/1`: a site tells an authority how far its own records go. An authority that removes a site
-//! waits for them, because an image whose records are still under way would be lost unseen.
+//! The exchange `positions/1`: a site reports its last record positions to an authority. An authority that removes a
+//! site waits for those records, because an image whose records are still in transit would be lost unnoticed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,7 +22,7 @@ const MAX_ANSWER: usize = 64 * 1024;
 /// The longest wait for the answer, and then for the records.
 const WITHIN: Duration = Duration::from_secs(15);
 
-/// Between two counts of the records.
+/// The interval between counts of the records.
 const AGAIN: Duration = Duration::from_secs(1);
 
 impl Site {

@@ -1,8 +1,9 @@
-//! New grants: this site's own, got from an authority before the old one lapses or after; and those of others, given here.
-//! Owns no state.
+//! Grant renewal: requesting this site's own from an authority, before or after the old one lapses, and issuing those
+//! of other sites.
 //!
-//! A grant that lapsed ends no record and no right, only handshakes: so a new one needs nothing but to be written and shown.
-//! Also one that comes another way (from the root, or by reconciliation after its answer was lost) is taken up.
+//! A lapsed grant invalidates no record and no right, only handshakes, so a new one only has to be written and
+//! presented. A grant that arrives another way (from the root, or by reconciliation after its response was lost) is
+//! adopted too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,41 +22,41 @@ use super::inviting::check;
 use super::{MeshError, Operation, Site};
 use storage::meta::{MeshMembership, MetaError};
 
-/// Facts about a site, by their names.
+/// A site's labels, by name.
 pub type Labels = BTreeMap<String, String>;
 
-/// How often a site looks at its own grant.
+/// The interval at which a site checks its own grant.
 const LOOK: Duration = Duration::from_secs(60 * 60);
 
 /// The same when it has lapsed.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// Most authorities asked in one go.
+/// The most authorities asked in one round.
 const ASKED: usize = 8;
 
-/// How long one may take to answer.
+/// The timeout for one authority.
 const ANSWER: Duration = Duration::from_secs(30);
 
 /// An authority renews a little earlier than a site asks: clocks differ.
 const SLACK_DAYS: u64 = 10;
 
-/// How it stands with this site's own grant.
+/// The state of this site's own grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnGrant {
-    /// It lasts.
+    /// It is valid.
     Lasts,
-    /// There is a new one.
+    /// It was renewed.
     Renewed,
-    /// It is to be renewed, and nobody did.
+    /// Renewal is due, but no authority renewed it.
     Due,
     /// It has lapsed, and nobody renewed it.
     Lapsed,
-    /// It was ended: there is nothing to renew.
+    /// It was revoked, so there is nothing to renew.
     Ended,
 }
 
 impl Site {
-    /// Sees to this site's own grant, and to its statement of the level it reads, for as long as it is polled.
+    /// Keeps this site's grant and its level statement current, for as long as it is polled.
     pub async fn keep_grant(&self) {
         tokio::join!(self.keep_level(), self.keep_renewing());
     }
@@ -74,19 +75,19 @@ impl Site {
             tokio::select! {
                 () = self.clock.sleep(wait) => {}
                 () = self.look.notified() => {}
-                // The root may have given it another one, by way of any site.
+                // The root may have issued a new grant through any site.
                 () = self.rights_changed(&trust, grant) => {}
             }
         }
     }
 
-    /// Ready once acts of trust came after these.
+    /// Waits until the trust state differs from `known`.
     pub(super) async fn trust_changed(&self, known: &Arc<MeshTrust>) {
         self.until(|| !Arc::ptr_eq(known, &self.records.trust())).await;
     }
 
-    /// Ready once acts of trust came after these, or this site writes by another grant. It takes a grant up only after
-    /// the act that gave it.
+    /// Waits until the trust state differs from `known`, or this site writes under another grant. It adopts a grant
+    /// only after the record that issued it.
     pub(super) async fn rights_changed(&self, known: &Arc<MeshTrust>, grant: RecordId) {
         let meta = self.store.meta();
         self.until(|| !Arc::ptr_eq(known, &meta.trust()) || meta.membership().grant != grant).await;
@@ -96,16 +97,16 @@ impl Site {
         let mut commits = self.store.meta().commits();
         while !is_so() {
             if commits.changed().await.is_err() {
-                // The store is closed: nothing comes any more.
+                // The store is closed, so nothing will change.
                 std::future::pending::<()>().await;
             }
         }
     }
 
-    /// Renews this site's own grant if it is time.
+    /// Renews this site's own grant if it is due.
     ///
     /// # Errors
-    /// [`MeshError`], when the store or the disk fails; that nobody answers is no error.
+    /// [`MeshError`] if the store or the disk fails. A lack of responses is not an error.
     pub async fn see_to_grant(&self) -> Result<OwnGrant, MeshError> {
         let _renewing = self.renewing.lock().await;
         self.take_up_best().await?;
@@ -142,7 +143,7 @@ impl Site {
         false
     }
 
-    /// A peer received this site to renew its grant only: over this link, or at another authority.
+    /// Renews the grant after a peer admitted this site for renewal only: over this link, or at another authority.
     pub(crate) async fn lapsed(&self, link: Link) {
         let renewed = {
             let _renewing = self.renewing.lock().await;
@@ -154,7 +155,7 @@ impl Site {
         }
     }
 
-    /// Asks who is at the other end for a grant, and takes it up.
+    /// Requests a grant from the peer of a link, and adopts it.
     async fn renew_over(&self, link: &Link) -> Result<(), MeshError> {
         let (meta, root) = (self.store.meta(), *self.records.trust().root());
         let asked = tokio::select! {
@@ -170,8 +171,8 @@ impl Site {
         }
     }
 
-    /// Writes by, and shows, the grant of its own that lasts longest and allows what the present one does; whether that is
-    /// another than before.
+    /// Adopts, for writes and handshakes, this site's longest-lasting grant that allows all that the current one does.
+    /// Returns whether the grant changed.
     async fn take_up_best(&self) -> Result<bool, MeshError> {
         let (meta, trust) = (self.store.meta(), self.records.trust());
         let present = meta.membership().grant;
@@ -184,13 +185,13 @@ impl Site {
             return Err(MetaError::Damaged("a grant in this site's chain is missing".into()).into());
         }
         let Some(membership) = MeshMembership::by(*trust.root(), chain) else { return Ok(false) };
-        // The file first: a node that shows a grant shows it after a crash, too.
+        // Write the file first, so that a node presents the same grant after a crash.
         self.papers.replace(&membership)?;
         meta.adopt(membership);
         Ok(true)
     }
 
-    /// A site whose grant is the root's renews it by itself as long as the root key is on this machine.
+    /// Renews a grant issued by the root locally, if the root key is on this machine.
     async fn renew_by_root(&self, trust: &MeshTrust, own: &RecordId, now: Timestamp) -> Result<bool, MeshError> {
         let Some(grant) = trust.grant(own).filter(|_| trust.path(own).len() == 1 && !trust.is_unreadable(own)) else {
             return Ok(false);
@@ -207,13 +208,13 @@ impl Site {
         Ok(renewed)
     }
 
-    /// The heads of what is said of a node.
+    /// The head records of a topic about a node.
     pub(super) async fn heads(&self, kind: RecordKind, node: &NodeKey) -> Result<Vec<RecordId>, MeshError> {
         let heads = self.store.meta().heads(&self.topic(kind, node)).await?;
         Ok(heads.iter().map(|held| held.record.id()).collect())
     }
 
-    /// Authorities that suit: who gave this site its present grant first, the others in any order.
+    /// Lists the suitable authorities: the issuer of this site's current grant first, the others in any order.
     pub(super) fn authorities(
         &self,
         trust: &MeshTrust,
@@ -234,10 +235,10 @@ impl Site {
         issuer.into_iter().chain(others).filter(suits).take(ASKED).collect()
     }
 
-    /// Answers a site that asks for its next grant.
+    /// Serves a site's request for its next grant.
     ///
     /// # Errors
-    /// What went wrong with the link.
+    /// A failure of the link.
     pub(crate) async fn renew_peer(&self, peer: NodeKey, mut exchange: Exchange) -> Result<(), RenewalError> {
         let present = renew::hear(&mut exchange).await?;
         let admission = self.renewed(peer, &present).await.unwrap_or_else(|error| {
@@ -266,7 +267,7 @@ impl Site {
         if issues && !trust.is_above(&own, &peer) {
             return Ok(None);
         }
-        // Who asks too early, or again, gets what there is.
+        // An early or repeated request gets the existing grant.
         if !grant.ends_within(RENEW_DAYS + SLACK_DAYS, now) {
             return self.admission(last).await.map(Some);
         }
@@ -279,14 +280,14 @@ impl Site {
 }
 
 impl Site {
-    /// A grant that follows this one. Who gave that may have had other ids to give.
+    /// Builds the successor of a grant. Its issuer may have had a different range of ids.
     fn next_grant(&self, trust: &MeshTrust, own: &RecordId, grant: &Grant, issues: bool) -> Result<Grant, MeshError> {
         let shared = trust.ids(own);
         let ids = if shared.includes(grant.ids) { Some(grant.ids) } else { free_ids(trust, shared, issues) };
         Ok(grant.renewed(ids.ok_or(MeshError::NoIds)?, self.clock.now()))
     }
 
-    /// Changes facts about a site, by a new grant; an empty value takes one away. All there are then.
+    /// Changes a site's labels by issuing a new grant; an empty value removes one. Returns all resulting labels.
     pub async fn label(&self, site: &str, changes: Labels) -> Result<Labels, MeshError> {
         let own = self.issues()?;
         let turn = self.turn.lock().await;
@@ -325,8 +326,8 @@ pub(super) fn check_readable(trust: &MeshTrust, grant: &RecordId) -> Result<(), 
     Ok(())
 }
 
-/// The grant of a node that lasts longest, of those that allow what its present one does. Any authority could give it one
-/// of little worth that lasts for ever.
+/// Returns a node's longest-lasting grant among those that allow all that its current one does. Any authority could
+/// issue it a weak grant that never expires.
 fn best(trust: &MeshTrust, node: &NodeKey, present: &RecordId) -> Option<RecordId> {
     let old = trust.grant(present).filter(|_| trust.sound_grants(node).any(|grant| grant == *present));
     let is_no_less = |id: &RecordId| {

@@ -9,7 +9,7 @@ use protocol::trust::{MeshTrust, RightExtent};
 use super::renewal::check_readable;
 use super::{MeshError, Site, SiteToInvite, inviting, names};
 
-/// How long the site that is said to be lost has to answer.
+/// The time that the supposedly lost site has to respond.
 const ANSWER: Duration = Duration::from_secs(2);
 
 /// The last grant of the last of these removed sites. One that a stolen authority issued may be the thief's, and is skipped.

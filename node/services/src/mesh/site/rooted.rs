@@ -1,4 +1,4 @@
-//! The site's part with what only the root may say: it asks for words, and takes in what the root has said. Owns no state.
+//! The site's side of root statements: it builds signing requests, and ingests the signed results.
 
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
@@ -15,20 +15,20 @@ use super::{MeshError, Site};
 use crate::mesh::root::{self, SignedRootStatements, UnsignedRootStatements};
 use storage::meta::Act;
 
-/// What the root is asked to do.
+/// An action requested of the root.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RootAct {
-    /// Give a site that has its grant from the root the next one.
+    /// Renew a grant that the root issued.
     Renew,
     /// The same, with these changes of its labels.
     Label(Labels),
     /// Make a site an authority that stands beside the first.
     Authority,
-    /// Take a site out: what it wrote stands.
+    /// Remove a site. Its records stay valid.
     Retire,
-    /// Take a site out that fell into other hands.
+    /// Remove a compromised site.
     Revoke {
-        /// From when on it is not believed. `None`: as an earlier verdict says, or else from now.
+        /// The time from which it is distrusted. `None`: as in an earlier revocation, or else now.
         since: Option<Timestamp>,
     },
     /// Lift the suspensions of an authority.
@@ -107,7 +107,7 @@ impl Site {
         Ok(labels)
     }
 
-    /// Writes the lists of the root's verdict, and returns what the root has to sign.
+    /// Writes the lists of the root's revocation, and returns the statements for the root to sign.
     async fn verdict(
         &self,
         trust: &MeshTrust,
@@ -131,7 +131,8 @@ impl Site {
         if level >= VerdictTerms::LEVEL {
             return Ok(words);
         }
-        // Without terms, lists count only from an authority of at least the thief's rank, and his suspensions last.
+        // Without terms, lists count only from an authority of at least the thief's rank, and the thief's suspensions
+        // last.
         let own = self.is_authority()?;
         if let Some(grant) = trust.grant(&own).filter(|_| !trust.is_beside(&own, &order.node)) {
             check_readable(trust, &own)?;
@@ -150,13 +151,13 @@ impl Site {
         Ok(RootStatement { kind: RecordKind::REVOCATION, key: RecordKey::hash(&node.0), value, prev })
     }
 
-    /// Takes in what the root has said; what that was, a line each. Other sites hear of it from here.
+    /// Ingests signed root statements, and describes them, one per line. They replicate to other sites from here.
     pub async fn hear_root(&self, signed: SignedRootStatements) -> Result<Vec<String>, MeshError> {
         let root = *self.records.trust().root();
         let said = signed.open(&root).map_err(|why| MeshError::Invalid(why.to_string()))?;
         let lines = root::lines(&said);
         self.store.meta().take_in(said, self.store.due()).await?;
-        // It may have been about this site.
+        // The statements may concern this site.
         self.see_to_grant().await?;
         Ok(lines)
     }
@@ -168,10 +169,10 @@ fn lifting(node: NodeKey, prev: Vec<RecordId>) -> RootStatement {
     RootStatement { kind: RecordKind::SUSPENSION, key: RecordKey::hash(&node.0), value, prev }
 }
 
-/// The grant of a site as an authority: it keeps its labels, and its ids if there are enough to share out.
+/// The grant of a site as an authority: it keeps its labels, and its ids if there are enough to distribute.
 fn authority(trust: &MeshTrust, grant: &Grant, at: Timestamp) -> Result<Grant, MeshError> {
     let has_many = grant.ids.count >= AUTHORITY_BLOCKS * IdBlock::SIZE;
-    // The root shares out all there are: who did so until now may be gone.
+    // The root allocates from all ids: the site that did so until now may be gone.
     let ids = if has_many { Some(grant.ids) } else { free_ids(trust, IdBlock::ALL, true) };
     let (site, labels) = (grant.site.clone(), grant.labels.clone());
     let ids = ids.ok_or(MeshError::NoIds)?;

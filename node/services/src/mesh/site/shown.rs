@@ -1,4 +1,4 @@
-//! The mesh as this site sees it, for people, programs and metrics. See `contacts` for its state.
+//! The mesh as this site sees it, for users, programs and metrics. See `contacts` for its state.
 
 mod contacts;
 
@@ -20,10 +20,10 @@ use super::time::SLACK;
 use super::{Site, absence, limits, newest};
 use ground::telemetry::{MeshLevels, SiteLevels};
 
-/// Most sites that are noted by name.
+/// The most sites that a note lists by name.
 const NOTED: usize = 10;
 
-/// Why this site is out, when others let it in no more.
+/// Returns an explanation if other sites no longer admit this one.
 #[must_use]
 pub fn taken_out(mesh: &MeshOverview) -> Option<String> {
     let is_out = !mesh.refused_by.is_empty() && mesh.alone.is_some();
@@ -60,7 +60,7 @@ fn note(mesh: &mut MeshOverview) {
     };
 }
 
-/// Since when this site is cut off, in words that name no site.
+/// Describes since when this site is cut off, without naming any site.
 fn cut_off_note(mesh: &MeshOverview) -> Option<String> {
     let (since, seconds) = (wire::time(mesh.cut_off_since?).to_string(), mesh.cut_off()?);
     Some(format!("this site has been cut off from all other sites since {since:.19}Z ({})", period(seconds)))
@@ -157,7 +157,7 @@ impl Site {
             sites,
             congestion_control: None,
         };
-        // Who left knows that it did.
+        // A site that left knows that it did.
         let me = self.store.meta().author();
         if trust.handshake(&me, now, false) == Handshake::Refused || has_left(self.store.meta()).await.unwrap_or(false)
         {
@@ -252,7 +252,7 @@ impl Site {
         Some(shown)
     }
 
-    /// The same as numbers.
+    /// The same overview as metrics.
     pub async fn levels(&self) -> MeshLevels {
         let shown = self.shown().await;
         let count = |is: &dyn Fn(&SiteOverview) -> bool| shown.sites.iter().filter(|site| is(site)).count() as u64;
@@ -362,7 +362,7 @@ mod tests {
             out.len() == 1 && out[0].starts_with("this site was removed from the mesh and is refused by hub"),
             "{out:?}"
         );
-        // One that lets it in no more while others do: whoever is right, it is not out.
+        // One site refuses it while others admit it: whichever is right, it does not count as removed.
         assert_eq!(notes(None, &["hub"], sites()), ["shop is offline, last contact 4 min ago"]);
         assert_eq!(notes(Some(400), &[], vec![site("here", Some(0)), site("gone", None)]), [""; 0]);
         let many = notes(None, &[], (0..30).map(|n| site(&format!("van-{n}"), None)).collect());

@@ -1,8 +1,8 @@
-//! What time it is, as the mesh says: asked of the sites this one is connected with, for a machine whose clock is behind.
-//! Owns no state; the site's clock keeps what was heard.
+//! The mesh's time, queried from connected sites for a machine whose clock is behind. The site's clock stores the
+//! correction.
 //!
-//! Who answers says what the clock of its own machine says, or nothing while that one is behind itself: so no time is handed
-//! on, and nobody hears an echo of what it said.
+//! A site responds with its own machine's clock, or with nothing while that is behind. So corrected times are never
+//! passed on, and no site gets an echo of its own.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -26,25 +26,25 @@ const MAX_SAID: usize = 16;
 /// Most sites asked, authorities first.
 const ASKED: usize = 7;
 
-/// How long one may take to answer.
+/// The timeout for one site.
 const WITHIN: Duration = Duration::from_secs(3);
 
 /// A clock that is off by less is right.
 pub(super) const SLACK: Duration = Duration::from_secs(5);
 
-/// How soon it is looked whether there is anybody to ask.
+/// The interval between checks for a connected site.
 const SOON: Duration = Duration::from_secs(2);
 
-/// How soon others are asked again while the clock is off.
+/// The polling interval while the clock is off.
 const LATER: Duration = Duration::from_secs(60);
 
 /// The same when it is right, and the longest wait while too few answer.
 const SELDOM: Duration = Duration::from_secs(30 * 60);
 
-/// What others say of this machine's clock.
+/// The state of this machine's clock according to its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnClock {
-    /// Nothing: there is nobody.
+    /// There are no peers.
     Alone,
     /// Too few answer.
     Unknown,
@@ -54,7 +54,8 @@ pub enum OwnClock {
     Right,
 }
 
-/// What others say of a clock that is ahead. Who says so first may be behind and not know it yet; it will at the next look.
+/// The peers' reports that this clock is ahead. A peer may be behind without knowing it yet, so a report counts only at
+/// the next check.
 #[derive(Debug, Default)]
 pub(super) struct Ahead {
     seconds: AtomicU64,
@@ -62,7 +63,7 @@ pub(super) struct Ahead {
 }
 
 impl Ahead {
-    /// Notes by how many seconds; by how many for certain.
+    /// Records a reported lead in seconds, and returns the confirmed lead.
     fn note(&self, seconds: u64) -> u64 {
         let certain = if self.suspected.swap(seconds > 0, Ordering::Relaxed) { seconds } else { 0 };
         self.seconds.store(certain, Ordering::Relaxed);
@@ -95,7 +96,7 @@ impl Site {
         }
     }
 
-    /// Asks the sites this one is connected with, and puts its own clock right when it is behind.
+    /// Queries the connected sites, and corrects this site's clock if it is behind.
     pub async fn compare_clocks(&self) -> OwnClock {
         let said = self.ask_the_time().await;
         let Some(told) = said.as_deref().and_then(agreed) else {
@@ -110,7 +111,7 @@ impl Site {
         let (behind, ahead) = (told.since(system), system.since(told));
         let was_behind = self.time.behind() > SLACK;
         let certain = self.ahead.note(if ahead > SLACK { ahead.as_secs() } else { 0 });
-        // Hearsay takes this site up to the end of its own grant: what lies beyond, the next grant has to prove.
+        // Peers can advance the clock only to the end of this site's grant; the next grant has to prove any later time.
         let end = self.records.trust().grant(&self.store.meta().membership().grant).map(|grant| grant.not_after);
         let right = (behind > SLACK).then(|| end.map_or(told, |end| told.min(end)));
         self.time.is_told(right);
@@ -126,7 +127,7 @@ impl Site {
         if behind > SLACK || ahead > SLACK { OwnClock::Off } else { OwnClock::Right }
     }
 
-    /// What was written while this clock was ahead nobody else takes: it is written again, now that it is right.
+    /// Rewrites the records written while this clock was ahead, which other sites reject, now that it is right.
     async fn write_again(&self) {
         self.time.is_right();
         if let Err(error) = self.forget_later_arrivals().await {
@@ -141,14 +142,14 @@ impl Site {
         }
     }
 
-    /// By how many seconds this machine's clock is behind; less than zero when it is ahead, as others say.
+    /// The seconds by which this machine's clock is behind according to peers; negative if it is ahead.
     pub(super) fn seconds_behind(&self) -> i64 {
         let behind = Some(self.time.behind()).filter(|behind| *behind > SLACK).map_or(0, |behind| behind.as_secs());
         let ahead = self.ahead.seconds.load(Ordering::Relaxed);
         i64::try_from(behind).unwrap_or(i64::MAX) - i64::try_from(ahead).unwrap_or(i64::MAX)
     }
 
-    /// What those say that this site is connected with; `None`: it is with nobody.
+    /// Collects the times of the connected sites; `None` if there are none.
     async fn ask_the_time(&self) -> Option<Vec<TimeClaim>> {
         let member = self.member.get()?;
         let roster = self.records.present();
@@ -177,10 +178,10 @@ impl Site {
         Some(heard.into_iter().map(as_of_now).collect())
     }
 
-    /// Tells a peer what the clock of this machine says, if that is worth anything.
+    /// Sends a peer this machine's time, unless its clock is behind.
     ///
     /// # Errors
-    /// What went wrong with the link.
+    /// A failure of the link.
     pub(crate) async fn tell_the_time(&self, exchange: Exchange) -> Result<(), StreamError> {
         let moment = Some(self.time.system()).filter(|_| self.time.behind().is_zero());
         let mut send = exchange.send;
@@ -195,7 +196,7 @@ fn confirm(said: &[TimeClaim], system: Timestamp, behind: Duration) -> bool {
     !said.is_empty() && said.iter().all(matches) && behind <= SLACK
 }
 
-/// What the clock of a peer says; nothing from one that has none or does not know the question.
+/// Requests a peer's time; `None` if it gives none or does not support the exchange.
 async fn ask(link: &Link) -> Option<Timestamp> {
     let (send, mut recv) = link.open(HEAD).await.ok()?;
     send.finish().await.ok()?;

@@ -1,4 +1,4 @@
-//! Taking in who was invited. Owns no state.
+//! Admission of invited machines.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -19,10 +19,10 @@ use crate::mesh::tries::Tries;
 use storage::meta::MetaError;
 
 impl Site {
-    /// Serves a newcomer: it shows its secret, and is let in or not.
+    /// Serves a joining machine: checks its secret, and admits or rejects it.
     ///
     /// # Errors
-    /// What went wrong with the link.
+    /// A failure of the link.
     pub async fn welcome(&self, link: Link) -> Result<(), join::MeshJoinError> {
         let newcomer = link.peer();
         let (secret, reply) = match join::hear(&link).await {
@@ -139,7 +139,7 @@ impl Site {
         Ok(Admission { root: meta.membership().root, chain: chain.iter().map(EncodedRecord::of).collect() })
     }
 
-    /// Sites for a newcomer to turn to when this one has no place for it.
+    /// Lists fallback sites for a joining machine, in case this one has no capacity for it.
     async fn others(&self) -> Result<FallbackSites, MetaError> {
         let Some(member) = self.member() else { return Ok(FallbackSites::default()) };
         let (trust, mut others, mut known) = (self.records.trust(), FallbackSites::default(), BTreeSet::new());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::*;
 
-/// A blob from `from` on, answered so: where it begins and what comes.
+/// Fetches a blob from `from` on with this response, and returns its offset and bytes.
 async fn answered(
     from: u64,
     guards: Guards,
@@ -36,7 +36,7 @@ async fn a_blob_has_the_length_that_was_said() {
         let taken = answered(5, Guards::without(&[Guard::Length]), move |_| part(range, bytes)).await;
         assert_eq!(taken.unwrap().1, bytes.as_bytes(), "the guard left out");
     }
-    // Where a length is said, HTTP itself sees that something is missing.
+    // With a declared length, HTTP itself detects the truncation.
     let short = || {
         let mut short = head(200, &[("content-length", "10")]);
         short.extend(b"01234");
@@ -60,7 +60,7 @@ async fn an_endless_blob_ends_one_byte_late() {
     while came < 1_000_000 {
         came += soon(incoming.next()).await.unwrap().unwrap().len();
     }
-    // Who does not say how long it is, even when asked, is not listened to.
+    // An upstream that states no length, even on request, is rejected.
     let untold = |asked: &Asked| match asked {
         _ if asked.is("HEAD") => vec![Act::Say(head(200, &[]))],
         _ => vec![Act::Say(head(200, &[("connection", "close")])), Act::Forever(vec![b'x'; 10_000])],
@@ -71,7 +71,7 @@ async fn an_endless_blob_ends_one_byte_late() {
 #[tokio::test]
 async fn what_follows_an_answer_is_no_answer_to_the_next_question() {
     let evil = Evil::new(|asked| match asked.number {
-        // More than the length says, and it looks like another answer.
+        // More than the declared length, and the excess looks like another response.
         0 => {
             let mut bytes = head(200, &[("content-length", "5")]);
             bytes.extend(b"01234");
@@ -159,7 +159,7 @@ async fn a_blob_is_not_taken_packed_and_not_beyond_the_limit() {
     assert_eq!(fault(huge.await), UpstreamViolation::TooLarge(1 << 40));
 }
 
-/// A blob of which `first` comes, and then a byte each time it is told.
+/// A blob that sends its first byte, and then one more for each permit.
 async fn slow(guards: Guards) -> (Evil, Arc<Semaphore>, UpstreamBlobStream) {
     let go = Arc::new(Semaphore::new(0));
     let told = Arc::clone(&go);

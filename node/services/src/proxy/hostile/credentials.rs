@@ -1,4 +1,4 @@
-//! Upstreams that would like to have credentials, or never have enough of them.
+//! Upstreams that try to steal credentials, or keep asking for them.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ fn wants_token(realm: &str, asked: &Asked, said: &str) -> Vec<Act> {
     answer(401, &[("www-authenticate", &challenge)], "{}")
 }
 
-/// Who saw the password, when tokens are asked for at `realm`; and what came of it.
+/// Returns the hosts that saw the password when the token service is at `realm`, and the result of the pull.
 async fn who_saw(
     realm: &'static str,
     guards: Guards,
@@ -94,7 +94,7 @@ async fn a_token_that_was_answered_by_asking_for_the_password_is_not_shown_again
     assert_eq!(evil.asked().iter().filter(|asked| asked.header("authorization") == Some("Bearer t")).count(), 2);
 }
 
-/// What comes of an upstream that says 401 twenty times, and how often it was asked.
+/// Returns the result of a pull from an upstream that responds 401 twenty times, and the number of requests.
 async fn never_enough(guards: Guards) -> (Result<VerifiedManifest, UpstreamError>, usize) {
     let evil = Evil::new(|asked| match asked.number {
         0..40 if !asked.is("/token") => {
@@ -116,7 +116,7 @@ async fn who_is_never_satisfied_is_asked_twice() {
     assert!(pulled.is_ok() && asked > 40, "the guard left out");
 }
 
-/// How many tokens are asked for by two pulls with so many seconds between.
+/// Returns the number of tokens that two pulls request, `seconds` apart.
 async fn tokens(said: &'static str, seconds: u64, guards: Guards) -> usize {
     let evil = Evil::new(move |asked| wants_token("http://registry.test/token", asked, said)).await;
     let upstream = evil.upstream(guards);
@@ -192,7 +192,7 @@ async fn a_password_from_a_file_is_read_again_when_it_was_changed() {
     assert!(matches!(pulled(&upstream, &latest()).await, Err(UpstreamError::Credentials { .. })));
 }
 
-/// A registry that takes `ann:new` (its base64), by itself or by a token service, and says `no` to everybody else.
+/// A registry that accepts `ann:new` (its base64), directly or by a token service, and responds `no` to all others.
 async fn wants_new(by_token: bool, no: u16) -> Evil {
     Evil::new(move |asked| {
         let is_taken = asked.header("authorization") == Some("Basic YW5uOm5ldw==");
@@ -211,7 +211,7 @@ async fn wants_new(by_token: bool, no: u16) -> Evil {
 async fn a_login_that_was_refused_is_not_shown_again_until_it_is_another() {
     let dir = Scratch::new();
     let file = dir.path("login");
-    // By whom, what he says, and after how long he is asked again.
+    // The rejecting service, its status, and the time until the retry.
     for (by_token, no, time) in [(false, 401, 60), (true, 401, 60), (true, 403, 60), (true, 429, 600)] {
         std::fs::write(&file, "ann:old").unwrap();
         let evil = wants_new(by_token, no).await;
@@ -250,7 +250,7 @@ async fn a_login_goes_where_it_was_given_for() {
         ("ann:secret", None, false),
         ("http://registry.test:5000\nann:secret", None, true),
         ("https://registry.test:5000\nann:secret", Some("http://registry.test:5000"), false),
-        // It names the host and not that the secret may go there in the clear.
+        // It names the host, but does not allow sending the secret in the clear.
         (r#"{"auths":{"registry.test:5000":{"auth":"YW5uOnNlY3JldA=="}}}"#, None, false),
         (r#"{"auths":{"registry.test:5000":{"auth":"YW5uOnNlY3JldA=="}}}"#, Some("http://registry.test:5000"), true),
     ];

@@ -1,4 +1,4 @@
-//! Upstreams that are slow, busy or broken; and how much is asked of them.
+//! Upstreams that are slow, busy or broken, and the limits on requests to them.
 
 use std::time::Duration;
 
@@ -68,14 +68,14 @@ async fn a_small_answer_that_drips_is_given_up() {
     assert!(dripped(Guards::without(&[Guard::Drip])).await.is_ok(), "the guard left out");
 }
 
-/// Never late: for tests in which time flies.
+/// Disables the timeouts, for tests that advance the clock quickly.
 fn unhurried(terms: &mut UpstreamTerms) {
     let long = Duration::from_secs(1_000_000_000);
     let patience = terms.patience;
     terms.patience = UpstreamTimeouts { turn: long, connect: long, answer: long, small: long, stall: long, ..patience };
 }
 
-/// Lets time go on, by so much each moment, while something is waited for, and says how much went by.
+/// Advances the clock by `step` at a time while awaiting a future, and also returns the elapsed time.
 async fn while_time_passes<T>(evil: &Evil, step: Duration, what: impl Future<Output = T>) -> (T, Duration) {
     let (start, what) = (evil.clock.monotonic(), Box::pin(what));
     let passing = async {

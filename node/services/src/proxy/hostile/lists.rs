@@ -12,7 +12,7 @@ fn names(page: &Page) -> Vec<&str> {
 async fn pages_in_a_circle_end() {
     let circle = |guards| async move {
         let evil = Evil::new(|asked| {
-            // One that can't be seen by its order.
+            // A loop that the order of the tags does not reveal.
             let next = if asked.number < 150 { "</v2/a/b/tags/list?page=2>; rel=\"next\"" } else { "" };
             answer(200, &[("link", next)], r#"{"tags":["a"]}"#)
         })

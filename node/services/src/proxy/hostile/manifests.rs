@@ -1,4 +1,4 @@
-//! Manifests that are not what they should be.
+//! Invalid and mismatched manifests.
 
 use std::io::Write;
 
@@ -7,7 +7,7 @@ use flate2::write::GzEncoder;
 
 use super::*;
 
-/// What comes of a manifest that is answered so.
+/// Pulls a manifest with this response.
 async fn answered(
     reference: &Reference,
     guards: Guards,
@@ -23,7 +23,7 @@ fn digest(text: &str) -> Digest {
 
 #[tokio::test]
 async fn what_is_asked_for_by_digest_has_that_digest() {
-    // Another manifest, sound in itself and under its own digest: what a tag stands for, in place of what was asked for.
+    // A different manifest, valid under its own digest: a tag's target in place of the requested one.
     let other = MANIFEST.replace("[]", "[ ]");
     let (asked, found) = (digest(MANIFEST), digest(&other));
     let reference = Reference::Digest(asked);
@@ -44,7 +44,7 @@ async fn the_digest_that_is_said_of_a_tag_is_its_own() {
     assert!(answered(&latest(), Guards::without(&[Guard::Claim]), wrong).await.is_ok(), "the guard left out");
     let unreadable = answered(&latest(), Guards::default(), said("md5:00".into())).await;
     assert_eq!(fault(unreadable), UpstreamViolation::Unreadable("docker-content-digest"));
-    // Who says none is believed for the bytes; and by HEAD nothing can be learnt from such a one.
+    // Without a declared digest the bytes are trusted, and HEAD yields nothing.
     let evil = Evil::new(|asked| match asked {
         _ if asked.is("HEAD") => vec![Act::Say(head(200, &[("content-type", INDEX), ("content-length", "7")]))],
         _ => answer(200, &[("content-type", INDEX)], MANIFEST),
@@ -84,7 +84,7 @@ async fn a_manifest_has_a_size() {
     let too_large = UpstreamViolation::TooLarge(most as u64);
     assert_eq!(fault(answered(&latest(), Guards::default(), long).await), too_large);
     assert_eq!(fault(answered(&latest(), Guards::default(), said).await), too_large, "and it is not waited for");
-    // Without the guard all of it is taken in, and only then looked at.
+    // Without the guard the whole body is read before it is checked.
     let taken = answered(&latest(), Guards::without(&[Guard::Size]), long).await;
     assert!(matches!(fault(taken), UpstreamViolation::Manifest(_)), "the guard left out");
 }

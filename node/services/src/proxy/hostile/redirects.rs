@@ -1,4 +1,4 @@
-//! Upstreams that send this node elsewhere.
+//! Upstreams that redirect.
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn moved(to: &str) -> Vec<Act> {
     answer(307, &[("location", to)], "")
 }
 
-/// What comes of a manifest whose request is answered by being sent to `to`, where the manifest is.
+/// Pulls a manifest whose request is redirected to `to`, where the manifest is.
 async fn sent_to(to: &'static str, guards: Guards, secure: bool) -> (Evil, Result<VerifiedManifest, UpstreamError>) {
     let evil = Evil::new(move |asked| if asked.is("/v2/a/b/") { moved(to) } else { index(MANIFEST) }).await;
     let upstream = evil.with(guards, |terms| {
@@ -81,7 +81,7 @@ async fn nobody_is_led_behind_the_firewall_or_to_the_metadata_of_a_cloud() {
         let (evil, pulled) = sent_to(to, Guards::without(&[Guard::Address]), false).await;
         assert!(pulled.is_ok() && evil.asked().len() == 2, "the guard left out: {to}");
     }
-    // Of the addresses of a name only those that were found good are connected to.
+    // Only the addresses of a name that passed the check are dialled.
     let (evil, pulled) = sent_to("http://mixed.test/", Guards::default(), false).await;
     assert!(pulled.is_ok());
     assert_eq!(evil.dialled(), ["93.184.215.14", "93.184.215.16"]);

@@ -1,4 +1,4 @@
-//! Certificates: for another name, of another time, of nobody; and our own.
+//! Certificates with a wrong name, validity period or issuer, and client certificates.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ fn certificate(pem: &str) -> CertificateDer<'static> {
     CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()
 }
 
-/// Takes clients with a certificate, and those without.
+/// Accepts clients with and without a certificate.
 pub(super) fn acceptor() -> TlsAcceptor {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = RootCertStore::empty();
@@ -70,10 +70,10 @@ pub(super) fn acceptor() -> TlsAcceptor {
     TlsAcceptor::from(Arc::new(config))
 }
 
-/// Another trust than the authority of these tests.
+/// A change to the trust settings of these tests.
 type Change = fn(&mut Trust);
 
-/// What comes of a pull over TLS from this host, so many days from now.
+/// Pulls over TLS from this host, `days` from now.
 async fn secured(host: &str, days: u32, change: impl FnOnce(&mut Trust)) -> Result<VerifiedManifest, UpstreamError> {
     let evil = Evil::new(|_| index(MANIFEST)).await;
     evil.clock.advance(Duration::from_secs(86_400) * days);
@@ -96,7 +96,7 @@ async fn a_certificate_has_to_be_for_this_name_of_this_time_and_by_somebody_know
     for (host, days, change) in cases {
         let refused = secured(host, days, change).await.unwrap_err();
         assert!(matches!(refused, UpstreamError::Tls { .. }), "{refused:?}");
-        // What stands between is the certificate alone.
+        // The certificate is the only obstacle.
         let believed = secured(host, days, |trust| {
             change(trust);
             trust.insecure = true;
@@ -138,7 +138,7 @@ async fn our_own_certificate_is_shown_and_one_that_can_t_be_used_is_told_at_once
     let own = ClientCertificate { chain: CLIENT.into(), key: UpstreamSecret::new(pem(&key(3))) };
     let shown = secured("registry.test", 0, |trust| trust.client = Some(own.clone())).await;
     assert_eq!(shown.unwrap().bytes, MANIFEST);
-    // The server looks at it: one by nobody it knows is refused.
+    // The server checks it, and rejects one from an unknown issuer.
     let foreign = ClientCertificate { chain: SERVER.into(), key: UpstreamSecret::new(pem(&key(2))) };
     assert!(secured("registry.test", 0, |trust| trust.client = Some(foreign)).await.is_err());
     let evil = Evil::new(|_| Vec::new()).await;

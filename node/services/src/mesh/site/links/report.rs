@@ -1,4 +1,4 @@
-//! What a site reports about its own links, and the list of all links that is made of such reports. Pure.
+//! A site's report of its own links, and the merging of such reports into a list of all links. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,7 +23,7 @@ const MILLION: u32 = 1_000_000;
 /// The highest rate that a report can state, in bytes per second.
 const MAX_RATE: u64 = 1 << 40;
 
-/// Reports that are closer in time count as equally new, so that a link does not change its direction at each look.
+/// Reports that are closer in time count as equally new, so that a link does not change its direction at each read.
 const SAME_AGE: Duration = Duration::from_secs(10);
 
 /// One link of the site that reports. It has no field for that site, so nobody can report the links of others.
@@ -31,7 +31,7 @@ const SAME_AGE: Duration = Duration::from_secs(10);
 struct ReportedLink {
     peer: NodeKey,
     is_tcp: bool,
-    /// Known of this site's own links only: the format of 0.3.0 has no room for it, and reports such a link as TCP.
+    /// Known only for this site's own links: the format of 0.3.0 has no field for it, and reports such a link as TCP.
     #[serde(skip)]
     is_relayed: bool,
     round_trip_micros: Option<u32>,
@@ -83,7 +83,7 @@ impl ReportedLink {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LinkReport {
     links: Vec<ReportedLink>,
-    /// When it was taken or arrived, by this site's clock.
+    /// The time at which it was measured or received, by this site's clock.
     measured: Timestamp,
 }
 

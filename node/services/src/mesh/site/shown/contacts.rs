@@ -12,7 +12,7 @@ use crate::mesh::Site;
 
 const ROW: &str = "mesh.contacts";
 
-/// Times are worked out from ages, so they waver. A change below this is not stored.
+/// Times are derived from ages, so they jitter. A change below this is not stored.
 const TOLERANCE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
