@@ -1,4 +1,4 @@
-//! `portolan project member` and `project grant`: who may do what in a project.
+//! `portolan project member` and `project grant`: permissions within a project.
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -101,7 +101,7 @@ pub(super) enum Grants {
     },
 }
 
-/// What the interface calls a user or a group.
+/// Returns the API's entity type for a user or a group.
 pub(super) fn kind(group: bool) -> &'static str {
     if group { "g" } else { "u" }
 }
@@ -150,7 +150,7 @@ impl Grants {
     }
 }
 
-/// The number of the role that a typed name means, whatever its letter case.
+/// Looks up a role's ID by name, ignoring case.
 fn role_id(node: &Connection, name: &str) -> Result<i64, Failure> {
     let roles = node.read_all::<Role>(&format!("{API}/mesh/roles"))?;
     Ok(meant(&roles, |role| &role.name, name, "role")?.id)
@@ -161,9 +161,6 @@ fn members_path(of: &str) -> String {
 }
 
 /// The members of a project.
-///
-/// # Errors
-/// [`Failure`].
 pub(super) fn list(node: &Connection, of: &str) -> Result<Vec<Value>, Failure> {
     node.list(&members_path(of))
 }
@@ -176,10 +173,7 @@ fn find(node: &Connection, of: &str, name: &str, group: bool) -> Result<ProjectM
     })
 }
 
-/// Makes somebody a member.
-///
-/// # Errors
-/// [`Failure`].
+/// Adds a member.
 pub(super) fn add(node: &Connection, of: &str, name: &str, group: bool, role: &str) -> Result<(), Failure> {
     let mut request = ProjectMember { role_id: Some(role_id(node, role)?), ..ProjectMember::default() };
     if group {
@@ -191,10 +185,7 @@ pub(super) fn add(node: &Connection, of: &str, name: &str, group: bool, role: &s
     node.send(&members_path(of), &request_body(&request))
 }
 
-/// Gives somebody this role, member or not.
-///
-/// # Errors
-/// [`Failure`].
+/// Sets the role of a user or group, adding it as a member if necessary.
 pub(super) fn put(node: &Connection, of: &str, name: &str, group: bool, role: &str) -> Result<(), Failure> {
     match find(node, of, name, group) {
         Ok(member) => set_role(node, of, &member, role),
@@ -208,10 +199,7 @@ fn set_role(node: &Connection, of: &str, member: &ProjectMemberEntity, role: &st
     node.put(&format!("{}/{}", members_path(of), member.id), &request_body(&request))
 }
 
-/// Takes a member out, by name.
-///
-/// # Errors
-/// [`Failure`].
+/// Removes a member by name.
 pub(super) fn remove_named(node: &Connection, of: &str, name: &str, group: bool) -> Result<(), Failure> {
     remove(node, of, &find(node, of, name, group)?).map(drop)
 }
@@ -224,15 +212,12 @@ fn grants_path(of: &str) -> String {
     format!("{API}/mesh/projects/{}/grants", segment(of))
 }
 
-/// The rights over single repositories of a project.
-///
-/// # Errors
-/// [`Failure`].
+/// Lists a project's repository grants.
 pub(super) fn list_grants(node: &Connection, of: &str) -> Result<Vec<Value>, Failure> {
     node.list(&grants_path(of))
 }
 
-/// A right over single repositories, by whose and over which.
+/// Finds a repository grant by subject and pattern.
 ///
 /// # Errors
 /// [`Code::NotFound`].
@@ -251,10 +236,7 @@ pub(super) fn find_grant(
     })
 }
 
-/// Gives somebody a right over some repositories.
-///
-/// # Errors
-/// [`Failure`].
+/// Grants a role on some repositories.
 pub(super) fn grant(
     node: &Connection,
     of: &str,
@@ -272,10 +254,7 @@ pub(super) fn grant(
     node.send(&grants_path(of), &request_body(&request))
 }
 
-/// Takes such a right back.
-///
-/// # Errors
-/// [`Failure`].
+/// Revokes a repository grant.
 pub(super) fn revoke(node: &Connection, of: &str, grant: &Grant) -> Result<(), Failure> {
     node.delete(&format!("{}/{}", grants_path(of), grant.id))
 }

@@ -1,4 +1,5 @@
-//! Which blobs may be fetched from other sites: those that a stored manifest or the record of a remote one names. No state.
+//! Selection of the blobs that may be fetched from other sites: those that a stored manifest or the record of a remote
+//! one names.
 
 use protocol::identity::NodeKey;
 use protocol::record::value::{BlobClaim, Value};
@@ -13,12 +14,12 @@ use storage::meta::MetaError;
 /// A manifest of this size is not parsed on the threads that serve pulls: any HEAD of a missing layer would stall them.
 const LARGE: usize = 32 << 10;
 
-/// What the records say of a manifest.
+/// The recorded facts about a manifest.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Said {
     /// Whether the repository has a record of it. One that a sparse index merely names has none.
     pub(super) has_record: bool,
-    /// Under which it was pushed.
+    /// The media type under which it was pushed.
     pub(super) media_type: Option<MediaType>,
     /// The sites that pushed it.
     pub(super) authors: Vec<NodeKey>,
@@ -76,27 +77,18 @@ impl Fetch {
     }
 
     /// The sites that pushed a manifest.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn pushers_of(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<NodeKey>, MetaError> {
         let Some(scope) = self.scope_of(repository) else { return Ok(Vec::new()) };
         Ok(self.said(scope, repository, manifest).await?.authors)
     }
 
     /// Whether a client pushed a manifest to this site.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn was_pushed_here(&self, repository: &RepositoryName, manifest: &Digest) -> Result<bool, MetaError> {
         let Some(scope) = self.scope_of(repository) else { return Ok(false) };
         Ok(self.said(scope, repository, manifest).await?.authors.contains(&self.0.parts.store.meta().author()))
     }
 
     /// The blobs and the children of a manifest, by its records.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn recorded_parts(
         &self,
         repository: &RepositoryName,
@@ -107,9 +99,6 @@ impl Fetch {
     }
 
     /// The same, with the length of each blob.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn recorded_contents(
         &self,
         repository: &RepositoryName,
@@ -120,8 +109,8 @@ impl Fetch {
         Ok((said.blobs.iter().map(|claim| (claim.digest, claim.size)).collect(), said.children))
     }
 
-    /// A blob that a manifest of the repository needs and that is not here; `None` when none of them needs it, or nothing
-    /// could bring it.
+    /// Describes a missing blob that a manifest of the repository needs; `None` if none needs it, or no source could
+    /// supply it.
     ///
     /// # Errors
     /// [`FetchError::Unkept`] when the store can't be read.
@@ -189,9 +178,6 @@ impl Fetch {
     }
 
     /// Fetches such a blob to its end, unless the repository has it.
-    ///
-    /// # Errors
-    /// [`FetchError`].
     pub async fn whole_blob(&self, repository: &RepositoryName, digest: &Digest) -> Result<(), FetchError> {
         if let Some(wanted) = self.missing(repository, digest).await? {
             self.from_sites(wanted).await?.whole().await?;
@@ -200,9 +186,6 @@ impl Fetch {
     }
 
     /// Obtains such a blob from other sites.
-    ///
-    /// # Errors
-    /// [`FetchError`].
     pub async fn from_sites(&self, wanted: WantedContent) -> Result<DownloadReader, FetchError> {
         self.check_region(&wanted.repository)?;
         self.blob(wanted, self.site_sources(super::paced::Throttle::default(), Vec::new())).await

@@ -23,7 +23,7 @@ use super::terms::UpstreamTerms;
 use super::within::within;
 use super::{UpstreamClient, UpstreamSeams};
 
-/// How long a receiver may take to answer, or to take bytes.
+/// The timeout for a receiver to respond, or to accept bytes.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 /// The URL of a webhook.
@@ -115,9 +115,6 @@ impl std::fmt::Debug for LogConnection {
 
 impl LogConnection {
     /// Connects by UDP, or else by TCP, with TLS if the origin is secure.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub async fn open(origin: RemoteOrigin, is_udp: bool, seams: UpstreamSeams) -> Result<Self, UpstreamError> {
         let queue = Arc::new(SendQueue::watching(Arc::clone(&seams.network)));
         let carrier = if is_udp {
@@ -140,9 +137,6 @@ impl LogConnection {
     }
 
     /// Sends one message.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub async fn send(&mut self, message: &[u8]) -> Result<(), UpstreamError> {
         let Self { carrier, origin, seams, .. } = self;
         let sending = async {
@@ -155,8 +149,8 @@ impl LogConnection {
         sent.map_err(|error| unreachable(origin, error))
     }
 
-    /// Waits until the server's machine has acknowledged all bytes, and looks for that at this interval. A connection over
-    /// a dead link stays open for minutes.
+    /// Waits until the server's machine has acknowledged all bytes, polling at this interval. A connection over a dead
+    /// link stays open for minutes.
     ///
     /// # Errors
     /// [`UpstreamError`] if the connection ends, or nothing is acknowledged for a long time.

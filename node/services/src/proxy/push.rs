@@ -1,4 +1,4 @@
-//! Pushes to an upstream and deletes there: blob uploads in one or several requests, mounts, and manifests. No state.
+//! Pushes to an upstream and deletes there: blob uploads in one or several requests, mounts, and manifests.
 
 use std::fmt;
 
@@ -31,7 +31,7 @@ const OCTETS: HeaderValue = HeaderValue::from_static("application/octet-stream")
 pub struct RemoteUpload {
     place: RemoteUrl,
     scope: String,
-    /// How many bytes the upstream has.
+    /// The number of bytes that the upstream has.
     pub offset: u64,
     /// The smallest chunk that the upstream takes.
     pub least_chunk: u64,
@@ -47,14 +47,14 @@ impl RemoteUpload {
 
 /// The bytes of an upload.
 pub trait UploadSource: Send {
-    /// Why it has no more bytes.
+    /// The error of a failed read.
     type Error: From<UpstreamWriteError> + Send;
 
     /// At least one and at most `most` bytes from `offset` on.
     fn piece(&mut self, offset: u64, most: u64) -> impl Future<Output = Result<Bytes, Self::Error>> + Send;
 }
 
-/// What an upstream did with a manifest or a delete.
+/// The upstream's result for a manifest push or a delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RemoteChange {
     /// It is done.
@@ -76,9 +76,6 @@ fn empty(method: Method) -> Question {
 
 impl UpstreamClient {
     /// Whether a repository has a blob, asked as a client that is about to push.
-    ///
-    /// # Errors
-    /// [`UpstreamError`].
     pub async fn has_blob(&self, repository: &RemoteName, digest: &Digest) -> Result<bool, UpstreamError> {
         let place = self.below(repository, &format!("blobs/{digest}"));
         let (answer, _) = self.write(&self.scope(repository, PUSH), place, &bare(Method::HEAD)).await?;
@@ -89,9 +86,6 @@ impl UpstreamClient {
 
     /// Begins an upload, or mounts the blob from another repository. `None`: it was mounted. At ECR a missing repository
     /// is created; not before it refuses, so that its templates for new repositories apply.
-    ///
-    /// # Errors
-    /// [`UpstreamWriteError`].
     pub async fn begin_upload(
         &self,
         repository: &RemoteName,
@@ -198,7 +192,7 @@ impl UpstreamClient {
     ) -> Result<Result<Answer, UpstreamError>, S::Error> {
         let (inner, clock) = (&*self.0, &*self.0.seams.clock);
         let (sender, body) = Outgoing::streamed(range.end - range.start);
-        // The first pieces also wait for a connection, and the last ones for the buffers of a thin line.
+        // The first chunks also wait for a connection, and the last ones for the buffers of a slow link.
         let patience = UpstreamTimeouts::FIRST;
         let feed = async {
             let mut at = range.start;
@@ -231,9 +225,6 @@ impl UpstreamClient {
     }
 
     /// Ends an upload with its last bytes, which may be none.
-    ///
-    /// # Errors
-    /// [`UpstreamWriteError`].
     pub async fn finish_upload(
         &self,
         upload: RemoteUpload,
@@ -289,9 +280,6 @@ impl UpstreamClient {
     }
 
     /// Deletes a manifest, or a tag where the upstream can do that: by the vendor's API if there is one.
-    ///
-    /// # Errors
-    /// [`UpstreamWriteError`].
     pub async fn delete_manifest(
         &self,
         (repository, reference): (&RemoteName, &Reference),

@@ -1,4 +1,4 @@
-//! The list of deleted projects and of images on hold, and the operator's order to release the holds. No state.
+//! The list of deleted projects and of images on hold, and the operator's order to release the holds.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -57,10 +57,7 @@ impl Registry {
         Ok(closed.iter().filter(|project| project.unseen).map(|project| project.name.to_string()).collect())
     }
 
-    /// What was deleted, in all projects or in those of one name. Each list has at most `limit` entries.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
+    /// Lists the deleted content of all projects, or of those with one name. Each list has at most `limit` entries.
     pub async fn deleted_content(
         &self,
         _permit: &AdminPermit,

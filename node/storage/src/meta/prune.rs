@@ -1,6 +1,7 @@
-//! Pruning: this site gives up its copy of blobs that live manifests name. No state.
+//! Pruning: this site gives up its copy of blobs that live manifests name.
 //!
-//! No record is written. Manifests, tags, lists and the quota's usage stay as they are, and the blobs can be fetched again.
+//! No record is written. Manifests, tags, lists and the quota's usage stay as they are, and the blobs can be fetched
+//! again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use super::{Act, EventDetail};
 /// Intent: the blobs of one manifest leave a repository at this site.
 #[derive(Clone, Debug)]
 pub struct PruneBlobs {
-    /// Where.
+    /// The repository.
     pub repository: RepositoryName,
     /// The scope of its project. Nothing happens if the name belongs to another project by now.
     pub project: ScopeId,
@@ -27,7 +28,7 @@ pub struct PruneBlobs {
     pub policy: String,
     /// The sites that keep the manifest, for the event.
     pub kept_at: Vec<String>,
-    /// Who and when. A blob whose lease lasts beyond this time stays.
+    /// The actor and time. A blob whose lease lasts beyond this time stays.
     pub act: Act,
 }
 

@@ -16,13 +16,13 @@ const REST: u32 = 20;
 /// The conflicts that nobody has resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConflictSummary {
-    /// How many.
+    /// The number of conflicts.
     pub count: usize,
     /// Whether counting stopped at its limit.
     pub more: bool,
     /// The subject of the oldest.
     pub oldest: String,
-    /// When the last side of the oldest was written.
+    /// The time at which the last side of the oldest was written.
     pub since: Option<Timestamp>,
 }
 
@@ -35,9 +35,6 @@ pub(super) struct CountedConflicts {
 
 impl Site {
     /// The open conflicts, if there are any. In a large store the answer may be some seconds old.
-    ///
-    /// # Errors
-    /// [`MetaError`].
     pub async fn conflict_summary(&self) -> Result<Option<ConflictSummary>, MetaError> {
         let mut last = self.conflict_count.lock().await;
         let (commit, start) = (*self.store.meta().commits().borrow(), self.clock.monotonic());

@@ -1,4 +1,4 @@
-//! The job `audit-purge`: removes old entries of the audit log. Harbor's purge permissions reach this kind and no other.
+//! The job `audit-purge`: removes old entries of the audit log. Harbor's purge permissions apply to this kind only.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -106,9 +106,6 @@ pub(super) fn describe_report(report: &PurgeReport) -> String {
 
 impl Registry {
     /// Starts a purge without waiting for it.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn begin_purge(
         &self,
         permit: &SystemPermit,
@@ -147,9 +144,6 @@ impl Registry {
     }
 
     /// Sets the schedule of purges. `label` is Harbor's type, such as `Daily`.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn set_purge_schedule(
         &self,
         permit: &SystemPermit,

@@ -1,4 +1,4 @@
-//! The jobs of the kind `gc` as Harbor's clients order and see them. Harbor's permissions for it reach no other kind.
+//! Harbor's API for jobs of the kind `gc`. Harbor's permissions for it apply to no other kind.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::registry::Registry;
 
 const KIND: &str = GcJob::RULES.name;
 
-/// How long Harbor spares what was just pushed.
+/// Harbor's grace period for newly pushed content.
 const UNTAGGED_AFTER: Period = Period(Duration::from_secs(2 * 3600));
 
 /// The parameters of a garbage collection in Harbor.
@@ -46,9 +46,6 @@ impl Registry {
     }
 
     /// Starts a garbage collection without waiting for it.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn begin_gc(
         &self,
         permit: &SystemPermit,
@@ -61,7 +58,7 @@ impl Registry {
         Ok(job)
     }
 
-    /// Says which deleted content a collection that starts now would not free.
+    /// Describes the deleted content that a collection starting now would not free.
     pub async fn gc_delay(&self, _permit: &SystemPermit) -> Option<String> {
         super::gc::kept_for_now(&self.store.coming().await.ok()?.waiting, &self.store.on_hold().await.ok()?)
     }
@@ -96,9 +93,6 @@ impl Registry {
     }
 
     /// Sets the schedule. `label` is Harbor's type, such as `Daily`.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn set_gc_schedule(
         &self,
         permit: &SystemPermit,

@@ -55,10 +55,7 @@ pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
 }
 
 impl Registry {
-    /// Reads the stored jobs and schedules and takes up unfinished jobs. Call it once, before the node serves requests.
-    ///
-    /// # Errors
-    /// [`MetaError`].
+    /// Loads the stored jobs and schedules and resumes unfinished jobs. Call it once, before the node serves requests.
     pub async fn open_jobs(&self, config: &Config, metrics: Arc<Metrics>) -> Result<(), MetaError> {
         let _ = self.upkeep.metrics.set(Arc::downgrade(&metrics));
         self.open_scanning(config).await;
@@ -74,7 +71,8 @@ impl Registry {
         self.start_due_replication().await;
     }
 
-    /// The project that a job names. A project that took the name after the job or its schedule was given is another one.
+    /// Returns the project that a job names. A project that took the name after the job or its schedule was set does
+    /// not count.
     pub(super) fn project_of_job(&self, job: &JobHandle, name: &ProjectName) -> Option<Arc<ProjectEntry>> {
         let info = job.info();
         let schedule = self.upkeep.jobs().stored_schedule(&info.kind).filter(|_| info.trigger == JobTrigger::Schedule);
@@ -89,9 +87,6 @@ impl Registry {
     }
 
     /// Starts a job.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn start_job(
         &self,
         permit: &AdminPermit,
@@ -101,7 +96,7 @@ impl Registry {
         let (jobs, act) = (self.jobs(permit), self.act(permit.actor(), request));
         UpkeepOrder::Run(&job.kind, &job.parameters).check(permit)?;
         if job.external {
-            // The client does the work with requests of its own, which the audit log gets.
+            // The client does the work with its own requests, which are audited.
             return jobs.start(self, job, act).await;
         }
         jobs.check_names(self, &job.kind, &job.parameters)?;
@@ -127,9 +122,6 @@ impl Registry {
     }
 
     /// Starts a new job with the parameters of one that failed or was stopped.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn retry_job(&self, permit: &AdminPermit, id: &str, request: &Arc<str>) -> Result<JobInfo, JobError> {
         let earlier = self.jobs(permit).get(id)?;
         UpkeepOrder::Run(&earlier.kind, &earlier.parameters).check(permit)?;
@@ -144,9 +136,6 @@ impl Registry {
     }
 
     /// Sets the schedule of a kind, or with `None` returns to its default. The audit log gets the change.
-    ///
-    /// # Errors
-    /// [`JobError`].
     pub async fn schedule_job(
         &self,
         permit: &AdminPermit,

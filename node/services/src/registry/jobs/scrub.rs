@@ -1,4 +1,5 @@
-//! The job `scrub`: reads every blob and compares it with its digest. A scrub that was interrupted goes on near where it was.
+//! The job `scrub`: reads every blob and compares it with its digest. An interrupted scrub resumes near where it
+//! stopped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,9 +72,6 @@ impl JobKind for ScrubJob {
 
 impl Registry {
     /// Scrubs now and returns the findings.
-    ///
-    /// # Errors
-    /// [`JobWaitError`].
     pub async fn scrub(&self, permit: &AdminPermit) -> Result<ScrubReport, JobWaitError<InternalFault>> {
         self.jobs(permit).run(self, ScrubJob {}, self.act(permit.actor(), &"scrub".into())).await
     }

@@ -1,4 +1,4 @@
-//! The state of a tag's image on this site's disk, for `why pull`. No state.
+//! The state of a tag's image on this site's disk, for `why pull`.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,8 @@ pub struct LocalImage {
 }
 
 impl Registry {
-    /// The work of comparing a tag's versions with the disk. It may take long, so the caller chooses where it runs.
+    /// Returns a future that compares a tag's versions with the disk. It may take long, so the caller chooses where it
+    /// runs.
     pub fn local_image(
         &self,
         permit: &ProjectPermit,

@@ -1,5 +1,5 @@
 //! Copies the attachments of an image: referrers and cosign's tags. Signatures go first, and one attachment that fails
-//! does not hold back the others. No state.
+//! does not hold back the others.
 
 use protocol::{Digest, MediaType, Reference, Tag};
 
@@ -47,7 +47,7 @@ impl Attempt<'_> {
         let text = format!("failed to copy {what}: {error}");
         self.of.note(&text);
         let mut deferred = locked(&self.deferred);
-        // A failure that may pass comes first, so that the image is tried again.
+        // A transient failure takes precedence, so that the image is retried.
         if error.is_passing() {
             *deferred = Some(error);
         } else if deferred.is_none() {

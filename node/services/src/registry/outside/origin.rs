@@ -1,8 +1,8 @@
-//! Keeps registries that replicate to each other from undoing each other's changes. No state.
+//! Keeps registries that replicate to each other from undoing each other's changes.
 //!
 //! A change that a rule makes names the registry where it was first made. The name travels in a header and stays in the
-//! actor of the change's record. A rule hands it on, and a Portolan refuses a change that bears its own name: it has had
-//! that change, and may have a newer one.
+//! actor of the change's record. A rule hands it on, and a Portolan refuses a change that bears its own name: it has
+//! had that change, and may have a newer one.
 
 use protocol::record::governed::Upstream;
 use storage::meta::REPLICATED_MARK;
@@ -37,7 +37,7 @@ pub(super) fn of_upstream(upstream: &Upstream) -> String {
     name_of(upstream.url.as_bytes())
 }
 
-/// Where the change of this actor was first made; `None`: in this mesh.
+/// Returns the origin of this actor's change; `None`: this mesh.
 pub(super) fn of_actor(actor: &str) -> Option<String> {
     let (_, rest) = actor.rsplit_once(REPLICATED_MARK)?;
     rest.split_once(')').map(|(name, _)| name).filter(|name| is_name(name)).map(str::to_owned)
@@ -56,9 +56,6 @@ impl Registry {
     }
 
     /// The permit for a change that another registry's rule sends with this origin. A text that is no origin is ignored.
-    ///
-    /// # Errors
-    /// [`ChangeCameBack`].
     pub fn replicated<R: RepositoryRight>(
         &self,
         permit: Permit<R>,

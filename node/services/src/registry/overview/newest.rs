@@ -1,4 +1,4 @@
-//! Finds the newest tagged images and their parts, within bounds. No state.
+//! Finds the newest tagged images and their parts, within bounds.
 
 use std::cmp::Reverse;
 
@@ -39,7 +39,8 @@ pub(super) struct TaggedImage {
 }
 
 impl Registry {
-    /// The work of finding the newest images outside of proxy caches. It may take long, so the caller chooses where it runs.
+    /// Returns a future that finds the newest images outside of proxy caches. It may take long, so the caller chooses
+    /// where it runs.
     pub fn newest_images(
         &self,
         _permit: &AdminPermit,

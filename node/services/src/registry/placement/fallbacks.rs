@@ -1,5 +1,5 @@
 //! The earlier versions of tags that sites still fall back to. A delete is a record for all sites, so the site that
-//! collects untagged images asks the others first. No state.
+//! collects untagged images asks the others first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -44,7 +44,7 @@ fn needed_by(versions: &[Version], has: impl Fn(&Digest) -> bool) -> Vec<Digest>
 impl Registry {
     /// The images of a repository that some site may serve in place of a tag's newest version.
     ///
-    /// A site that does not answer may have any version written before it was last seen. Such a version stays for the
+    /// A site that does not respond may have any version written before it was last seen. Such a version stays for the
     /// period of a delete hold after its successor was written.
     pub(in crate::registry) async fn fallbacks_at_sites(
         &self,

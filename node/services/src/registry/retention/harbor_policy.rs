@@ -1,4 +1,4 @@
-//! Harbor's retention policy and its immutability rules, as views on the governed kinds. No state.
+//! Harbor's retention policy and its immutability rules, as views on the governed kinds.
 //!
 //! A policy is all retention rules of a project with the project's schedule. Its id is the id of the project, so it can
 //! never be that of another one (CVE-2022-31670).
@@ -24,7 +24,7 @@ use crate::registry::projects::still;
 
 const ABSENT: DirectoryError = DirectoryError::Absent("retention policy");
 
-/// Harbor's rules have no names.
+/// Picks an unused name, because Harbor's rules have none.
 fn free_name(taken: &mut BTreeSet<String>) -> String {
     let name = (1..=taken.len() + 1).map(|number| format!("rule-{number}")).find(|name| !taken.contains(name));
     taken.extend(name.clone());
@@ -54,8 +54,8 @@ fn read_policy(sent: &RetentionPolicy, project: &ProjectEntry) -> Result<(Vec<Re
     Err(DirectoryError::Invalid(wrong))
 }
 
-/// Makes `wanted` the rules of a project. A rule that Harbor's form shows as it was sent stays as it is, with what that
-/// form can't say. A changed rule keeps its name if it was sent with its id.
+/// Replaces the rules of a project with `wanted`. A rule whose Harbor form equals the one sent is left unchanged,
+/// including the fields that form can't express. A changed rule keeps its name if it was sent with its id.
 fn replace_rules(
     draft: &mut DirectoryDraft<'_>,
     project: &ProjectEntry,
@@ -119,9 +119,6 @@ impl Registry {
     }
 
     /// Creates, replaces or (without `sent`) deletes the policy of a project, in one transaction.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn save_retention_policy(
         &self,
         permit: &ProjectPermit,
@@ -149,7 +146,7 @@ impl Registry {
                 (true, false) | (false, true) => {}
             }
             replace_rules(draft, &project, &wanted)?;
-            // A schedule keeps the word in which it was given.
+            // An unchanged schedule keeps its original spelling.
             let is_same = cron.as_ref().is_some_and(|cron| !cron.is_empty() && *cron == cron_in(&project));
             if is_same { Ok(()) } else { draft.change_project(&project.name, &change) }
         };
@@ -166,9 +163,6 @@ impl Registry {
     }
 
     /// Updates the immutability rule with this id, or creates one. Returns its id.
-    ///
-    /// # Errors
-    /// [`DirectoryError`].
     pub async fn save_harbor_immutable_rule(
         &self,
         permit: &ProjectPermit,

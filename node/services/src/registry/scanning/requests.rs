@@ -1,4 +1,4 @@
-//! What people ask about scans: start one, stop it, its state and log, and the state of scanning at this site. No state.
+//! User requests about scans: start, stop, state and log, and the scanning status of this site.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,19 +19,19 @@ use crate::registry::security::verdicts::SiteVerdict;
 use crate::registry::shelf::proven;
 use crate::registry::{InternalFault, Registry, ShelfError};
 
-/// The most manifests that are looked at below one index.
+/// The most manifests visited below one index.
 const MAX_MANIFESTS: usize = 2048;
 
-/// Why a request about scans is refused.
+/// The reason for rejecting a scan request.
 #[derive(Debug, thiserror::Error)]
 pub enum ScanRefusal {
-    /// No scanner reads it.
+    /// The artifact is not an image that a scanner can read.
     #[error("this artifact is no container image and names none, so it can't be scanned")]
     NoImage,
     /// Nothing to stop.
     #[error("no scan of this artifact waits or runs at this site")]
     NotRunning,
-    /// The board is full.
+    /// The scan queue is full.
     #[error("too many scans are waiting: try again later")]
     Full,
     /// An SBOM alone was asked for in a proxy cache.
@@ -40,15 +40,15 @@ pub enum ScanRefusal {
     /// This site can't scan.
     #[error(transparent)]
     Obstacle(#[from] ScanObstacle),
-    /// The artifact.
+    /// The artifact can't be read.
     #[error(transparent)]
     Shelf(#[from] ShelfError),
-    /// The job.
+    /// A job error.
     #[error(transparent)]
     Job(#[from] JobError),
 }
 
-/// What others than members are told in place of a scanner's error.
+/// The message that non-members get in place of a scanner's error.
 const FAILED: &str = "the scan failed; members of the project can read why";
 
 /// The site of a verdict, for callers who have logged in.
@@ -119,9 +119,6 @@ impl Registry {
     }
 
     /// Scans an image, or each image of an index, without waiting for it.
-    ///
-    /// # Errors
-    /// [`ScanRefusal`].
     pub async fn begin_scan(
         &self,
         permit: &ProjectPermit,
@@ -156,9 +153,6 @@ impl Registry {
     }
 
     /// Stops the scans of an artifact at this site. A scan that has ended already is no error.
-    ///
-    /// # Errors
-    /// [`ScanRefusal`].
     pub async fn stop_scan(
         &self,
         permit: &ProjectPermit,
@@ -194,9 +188,6 @@ impl Registry {
     }
 
     /// The scan and the verdict of each image of an artifact.
-    ///
-    /// # Errors
-    /// [`ShelfError`].
     pub async fn scans_of_artifact(
         &self,
         permit: &ProjectPermit,
@@ -238,9 +229,6 @@ impl Registry {
     }
 
     /// The log of the latest scan with this report. `None`: the artifact has no such report.
-    ///
-    /// # Errors
-    /// [`ShelfError`].
     pub async fn scan_log(
         &self,
         permit: &ProjectPermit,
@@ -269,9 +257,6 @@ impl Registry {
     }
 
     /// The public key of this site's signed verdicts.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
     pub async fn verdict_key(&self) -> Result<VerdictKey, InternalFault> {
         Ok(VerdictKey { site: self.mesh.name(), public_key: self.statement_key().await?.public_pem() })
     }
