@@ -25,7 +25,7 @@ const MAX_RANGE: u64 = 2 << 20;
 /// Bytes in flight from one source: four round trips, which cover repeated losses, and a reserve for delays at either end.
 const ROUND_TRIPS: f64 = 4.0;
 const RESERVE_SECONDS: f64 = 0.3;
-const MAX_RESERVE: f64 = (1 << 20) as f64;
+const MAX_RESERVE: f64 = (3 << 20) as f64;
 const MAX_IN_FLIGHT: u64 = 48 << 20;
 
 /// Bytes that may wait for an earlier range, beyond those in flight.
