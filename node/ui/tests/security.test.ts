@@ -245,7 +245,7 @@ test('an administrator sets up scanning, finds a vulnerability, and denies its i
     answer.writeHead(headers.authorization === 'Bearer sesame' ? 200 : 401).end(JSON.stringify(metadata)),
   ).unref();
   await new Promise<void>((listens) => adapter.listen(port, '127.0.0.1', listens));
-  await view(page, 'Scanners');
+  await page.goto(`${office.url}/ui/security?tab=scanners`);
   await press(page, 'Add a scanner');
   await dialog.getByLabel('Name').fill('acme');
   await dialog.getByLabel('Address').fill(`http://127.0.0.1:${port}`);

@@ -122,21 +122,23 @@ fn a_lan_shares_one_link_and_gets_a_new_address() {
 
     let server = outside.space.inside(|| UdpSocket::bind((outside.own, 0))).unwrap();
     let client = one.space.inside(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
-    let seen_as = || {
-        for socket in [&server, &client] {
-            socket.set_read_timeout(Some(PATIENCE * 10)).unwrap();
-        }
+    let seen_as = |patience| {
+        server.set_read_timeout(Some(patience)).unwrap();
         client.send_to(b"?", server.local_addr().unwrap()).unwrap();
-        let (_, from) = server.recv_from(&mut [0]).unwrap();
-        server.send_to(&[0; 972], from).unwrap();
-        client.recv(&mut [0; 1500]).unwrap();
-        from.ip()
+        server.recv_from(&mut [0]).ok().map(|(_, from)| from)
     };
-    let old = seen_as();
+    let answer = |to| {
+        client.set_read_timeout(Some(PATIENCE * 10)).unwrap();
+        server.send_to(&[0; 972], to).unwrap();
+        client.recv(&mut [0; 1500]).unwrap();
+    };
+    let old = seen_as(PATIENCE * 10).unwrap();
+    answer(old);
     assert_eq!((lan.downloaded(&one), lan.downloaded(&other)), (1000, 0));
     network.renumber(&lan);
-    assert_ne!(old, one.address());
-    assert_eq!(seen_as(), one.address());
+    assert_ne!(old.ip(), one.address());
+    // The kernel drops the NAT's connections in the background. Until then, packets leave with the old address.
+    answer((0..60).filter_map(|_| seen_as(PATIENCE)).find(|from| from.ip() == one.address()).unwrap());
 }
 
 #[test]
