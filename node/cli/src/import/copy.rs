@@ -61,6 +61,8 @@ pub(super) struct Shelf<'a> {
     pub(super) to: &'a RepositoryName,
     /// Manifests that are complete at the target.
     manifests: RefCell<BTreeSet<Digest>>,
+    /// Manifests that the target lacked. Of two images that share one, the second may find it there and finish first.
+    lacked: RefCell<BTreeSet<Digest>>,
     /// Manifests whose referrers were listed, so that the source cannot cause a cycle.
     referred: RefCell<BTreeSet<Digest>>,
     /// Blobs that exist at the target.
@@ -75,6 +77,7 @@ impl<'a> Shelf<'a> {
             from,
             to,
             manifests: RefCell::default(),
+            lacked: RefCell::default(),
             referred: RefCell::default(),
             blobs: RefCell::default(),
             pushed,
@@ -251,6 +254,9 @@ impl<'a> Copier<'a> {
                 return Err(Trouble::One(format!("it is nested deeper than {DEEPEST} manifests")));
             }
             let here = self.target.manifest(shelf.to, &Reference::Digest(digest)).await?;
+            if here.is_none() {
+                shelf.lacked.borrow_mut().insert(digest);
+            }
             // The node never has an image without its blobs, but an index may lack children.
             let whole = here.as_ref().is_some_and(|(_, kind)| ![OCI_INDEX, DOCKER_LIST].contains(&kind.as_str()));
             let (mut found, mut absent) = (None, 0);
@@ -273,7 +279,7 @@ impl<'a> Copier<'a> {
             }
             if shelf.manifests.borrow_mut().insert(digest) {
                 let manifests = &mut self.tally.borrow_mut().manifests;
-                *(if here.is_some() { &mut manifests.here } else { &mut manifests.sent }) += 1;
+                *(if shelf.lacked.borrow().contains(&digest) { &mut manifests.sent } else { &mut manifests.here }) += 1;
             }
             Ok(true)
         })
