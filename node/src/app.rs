@@ -56,7 +56,7 @@ use storage::audit::{Audit, AuditError, AuditLog, AuditParts};
 use storage::blobs::files::FileBlobs;
 use storage::identity::{self, IdentityError, IdentityFiles};
 use storage::layout::{LOCK, METADATA, SERIES};
-use storage::meta::redb::{OpenRedb, RedbMeta};
+use storage::meta::redb::{OpenRedb, MetaStore};
 use storage::meta::{MetaError, MetaStore};
 use storage::note::Note;
 use storage::rebuild::Rebuild;
@@ -374,7 +374,7 @@ impl Node {
         let mirror = open_mirror(config, world, (&store, &directory, &fetch), &requests).await?;
         let migration = earlier::open(config, world, &engines).transpose().map(|earlier| {
             // The mesh has the current data, and serving that is better than not starting.
-            let earlier = earlier.map(|earlier| earlier as Arc<dyn MetaStore>).map_err(|error| {
+            let earlier = earlier.map(|earlier| earlier).map_err(|error| {
                 tracing::error!(%error, "this node's data from before it joined can't be read");
                 format!(
                     "this node's data from before it joined can't be read: {error}. Restore earlier/meta.redb from \

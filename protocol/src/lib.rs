@@ -18,6 +18,7 @@ pub mod hearsay;
 pub mod holdings;
 pub mod identity;
 pub mod json;
+#[cfg(any(test, feature = "testing"))]
 pub mod ledger;
 pub mod manifest;
 pub mod media_type;

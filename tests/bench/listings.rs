@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use node::storage::Health;
 use node::storage::identity;
 use node::storage::meta::Act;
-use node::storage::meta::redb::{Fill, OpenRedb, RedbMeta};
+use node::storage::meta::redb::{Fill, OpenRedb, MetaStore};
 use node::workers::TaskScope;
 use node::world::{RealDisk, RealEntropy};
 use protocol::Timestamp;
@@ -113,7 +113,7 @@ pub(crate) fn write(data: &std::path::Path, fill: Fill) -> io::Result<()> {
         let (fs, scope): (Arc<dyn FileSystem>, _) = (Arc::new(RealDisk), TaskScope::new());
         let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
         let author = identity::open(&*fs, data, &entropy, Timestamp(1), false).map_err(io::Error::other)?;
-        let meta = RedbMeta::open(OpenRedb {
+        let meta = MetaStore::open(OpenRedb {
             fs,
             path: data.join("meta.redb"),
             cache: CACHE,

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use node::storage::Health;
 use node::storage::identity;
-use node::storage::meta::redb::{OpenRedb, RedbMeta};
+use node::storage::meta::redb::{OpenRedb, MetaStore};
 use node::storage::meta::{Act, MetaError, MetaStore, PublishManifest, RecordAt, StoredProject};
 use node::workers::TaskScope;
 use node::world::{RealDisk, RealEntropy};
@@ -113,7 +113,7 @@ pub(crate) fn child(mut args: impl Iterator<Item = String>) -> Option<ExitCode> 
 }
 
 struct Engine {
-    meta: RedbMeta,
+    meta: MetaStore,
     scope: TaskScope,
     runtime: tokio::runtime::Runtime,
 }
@@ -144,7 +144,7 @@ impl Engine {
         let author = identity::open(&*fs, dir, &entropy, Timestamp(1), path.exists()).map_err(failed)?;
         let (health, scope) = (Health::new(), TaskScope::new());
         let options = OpenRedb { fs, path, cache: CACHE, sync: true, health, author, scope: scope.clone() };
-        let meta = RedbMeta::open(options).map_err(failed)?;
+        let meta = MetaStore::open(options).map_err(failed)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         Ok(Self { meta, scope, runtime })
     }

@@ -28,7 +28,7 @@ pub(super) fn complete(config: &Config, world: &World) -> Result<(), ServeError>
     if fs.file_len(&meta).map_err(unusable)?.is_none() {
         let secret = identity::decided_secret(config.storage.key.as_deref(), fs, data, &world.entropy)?;
         let author = Author::new(secret, membership, Arc::clone(&world.entropy));
-        RedbMeta::make(fs, &meta, config.storage.sync == config::Sync::On, &author)?;
+        MetaStore::make(fs, &meta, config.storage.sync == config::Sync::On, &author)?;
     }
     Ok(identity::take_on(fs, data, &aside, &world.entropy)?)
 }
@@ -61,7 +61,7 @@ pub(super) fn is_there(fs: &dyn FileSystem, data: &Path) -> io::Result<bool> {
 }
 
 /// Opens the pre-join metadata; `None`: the node never joined, or all of it was imported. Its writer runs in `scope`.
-pub(super) fn open(config: &Config, world: &World, scope: &TaskScope) -> Result<Option<Arc<RedbMeta>>, ServeError> {
+pub(super) fn open(config: &Config, world: &World, scope: &TaskScope) -> Result<Option<Arc<MetaStore>>, ServeError> {
     let (fs, data) = (&*world.fs, &config.storage.data);
     let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
     if !is_there(fs, data).map_err(unusable)? {
@@ -83,7 +83,7 @@ pub(super) fn open(config: &Config, world: &World, scope: &TaskScope) -> Result<
         author,
         scope: scope.clone(),
     };
-    Ok(Some(Arc::new(RedbMeta::open(options)?)))
+    Ok(Some(Arc::new(MetaStore::open(options)?)))
 }
 
 /// Removes the folder's files. The metadata goes first, because without it the pre-join data counts as gone.

@@ -73,7 +73,7 @@ impl Ground {
             author,
             scope: engines.clone(),
         };
-        let meta = Arc::new(RedbMeta::open_after(options, audit.last())?);
+        let meta = Arc::new(MetaStore::open_after(options, audit.last())?);
         let room =
             Room::open(Arc::clone(fs), data.clone(), room_limits(config), Arc::clone(clock)).map_err(unusable)?;
         let blobs = FileBlobs::open(Arc::clone(fs), data, Arc::clone(clock), scope.clone(), health.clone());

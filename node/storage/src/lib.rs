@@ -1,6 +1,6 @@
 //! A node's durable storage.
 //!
-//! Three engines behind traits, and one facade over them:
+//! Three backends, and one facade over them:
 //! - [`meta`]: metadata (projects, manifests, tags, links, leases): [`meta::MetaStore`];
 //! - [`blobs`]: the bytes, immutable, named by digest: [`blobs::BlobStore`];
 //! - [`uploads`]: incoming bytes, always on the local disk.
@@ -8,7 +8,7 @@
 //! Beside them, [`identity`] holds the key that signs this node's records, and [`secrets`] holds sealed values that it
 //! must read again.
 //!
-//! [`Store`] combines the engines and orders durability: bytes first, rows second. Code above this crate knows nothing
+//! [`Store`] combines the backends and orders durability: bytes first, rows second. Code above this crate knows nothing
 //! of redb, paths or file names; this crate knows nothing of HTTP or callers.
 //!
 //! A crash loses nothing that was acknowledged under the durability contract (`docs/concepts/durability.md`). Bytes without a

@@ -109,14 +109,14 @@ mod tests {
 
     use super::*;
     use crate::blobs::memory::MemoryBlobs;
-    use crate::meta::memory::MemoryMeta;
+    use crate::meta::MetaStore;
     use crate::uploads::testing::Yard;
 
     #[tokio::test]
     async fn a_small_blob_is_what_its_name_says_or_not_given() {
         let yard = Yard::new();
         let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
-        let store = yard.store(Arc::new(MemoryMeta::default()), Arc::clone(&blobs) as Arc<_>);
+        let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::clone(&blobs) as Arc<_>);
         let digest = Digest::sha256(b"abc");
         for (bytes, expected) in [
             (None, SmallBlobRead::Absent),

@@ -316,7 +316,7 @@ mod tests {
     use crate::blobs::BlobStore as _;
     use crate::blobs::files::FileBlobs;
     use crate::blobs::memory::MemoryBlobs;
-    use crate::meta::memory::MemoryMeta;
+    use crate::meta::MetaStore;
     use crate::uploads::testing::Yard;
     use ground::world::faulty::Call;
 
@@ -332,7 +332,7 @@ mod tests {
             let yard = Yard::new();
             let clock = Arc::new(yard.clock.clone());
             let blobs = Arc::new(MemoryBlobs::new(Arc::clone(&clock) as Arc<_>));
-            let store = yard.store(Arc::new(MemoryMeta::default()), Arc::clone(&blobs) as Arc<_>);
+            let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::clone(&blobs) as Arc<_>);
             Self { scope: yard.scope.clone(), _yard: yard, blobs, store }
         }
 
@@ -446,7 +446,7 @@ mod tests {
         let (fs, clock) = (Arc::new(yard.disk.clone()), Arc::new(yard.clock.clone()));
         let blobs = FileBlobs::open(fs, yard.dir.root(), clock, yard.scope.clone(), yard.health.clone());
         let blobs = Arc::new(blobs.unwrap());
-        let store = yard.store(Arc::new(MemoryMeta::default()), Arc::clone(&blobs) as Arc<_>);
+        let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::clone(&blobs) as Arc<_>);
         let large = vec![7; 5_000_000];
         let (bad_layer, layer) = (Digest::sha256(&large), Digest::sha256(b"layer"));
         let config = Digest::sha256(b"{}");

@@ -263,19 +263,19 @@ mod tests {
     use crate::blobs::BlobStore;
     use crate::blobs::files::FileBlobs;
     use crate::blobs::memory::MemoryBlobs;
-    use crate::meta::memory::MemoryMeta;
+    use crate::meta::MetaStore;
     use crate::meta::{MetaStore, StoredProject};
     use crate::uploads::testing::{Yard, content};
 
     struct Site {
         yard: Yard,
-        meta: MemoryMeta,
+        meta: MetaStore,
         store: Arc<Store>,
     }
 
     impl Site {
         async fn over(yard: Yard, blobs: Arc<dyn BlobStore>) -> Self {
-            let meta = MemoryMeta::default();
+            let meta = MetaStore::in_memory();
             let store = yard.store(Arc::new(meta.clone()), blobs);
             let project =
                 StoredProject { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };

@@ -58,7 +58,7 @@ pub enum SiteSecretError {
 
 /// The secrets of this site.
 #[derive(Clone, Copy, Debug)]
-pub struct SiteSecrets<'a>(&'a dyn MetaStore);
+pub struct SiteSecrets<'a>(&'a MetaStore);
 
 impl Store {
     /// The secrets of this site.
@@ -104,12 +104,12 @@ impl SiteSecrets<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::memory::MemoryMeta;
+    use crate::meta::MetaStore;
     use ground::world::RealEntropy;
 
     #[tokio::test]
     async fn a_secret_is_stored_sealed_in_no_record_and_opens_only_in_its_slot() {
-        let meta = MemoryMeta::default();
+        let meta = MetaStore::in_memory();
         let (secrets, slot) = (SiteSecrets(&meta), SecretSlot::new("webhook", "7"));
         let records = meta.kept(0, 100).await.unwrap().0.len();
         secrets.put(&RealEntropy, &slot, b"pa55word").await.unwrap();
@@ -130,7 +130,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_upstream_login_in_the_released_form_opens() {
-        let (meta, binding) = (MemoryMeta::default(), "log in at https://reg.example");
+        let (meta, binding) = (MetaStore::in_memory(), "log in at https://reg.example");
         let sealed = meta.sealer().seal(&RealEntropy, binding, b"login");
         meta.put_locals(vec![("upstream-login.1700.3".into(), sealed)]).await.unwrap();
         let slot = SecretSlot::new("upstream-login", "1700.3").bound_to(binding);

@@ -8,8 +8,8 @@ use ground::cost::Mutex;
 use protocol::Timestamp;
 use protocol::seam::FileSystem;
 
-use super::meta::redb::{RedbMeta, SnapshotFolder};
-use super::meta::{MetaError, MetaStore as _};
+use super::meta::redb::{MetaStore, SnapshotFolder};
+use super::meta::{MetaError, MetaStore};
 use ground::workers::TaskScope;
 
 /// The interval for checking the newest snapshot for damage while nothing is committed.
@@ -18,7 +18,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(24 * 3600);
 /// Takes and keeps snapshots of one engine, one at a time. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Snapshots {
-    meta: Arc<RedbMeta>,
+    meta: Arc<MetaStore>,
     fs: Arc<dyn FileSystem>,
     dir: PathBuf,
     kept: usize,
@@ -42,7 +42,7 @@ struct LastSnapshot {
 impl Snapshots {
     /// Keeps `kept` snapshots in `dir`. The blocking work runs in `scope`.
     #[must_use]
-    pub fn new(meta: Arc<RedbMeta>, fs: Arc<dyn FileSystem>, dir: PathBuf, kept: usize, scope: TaskScope) -> Self {
+    pub fn new(meta: Arc<MetaStore>, fs: Arc<dyn FileSystem>, dir: PathBuf, kept: usize, scope: TaskScope) -> Self {
         Self { meta, fs, dir, kept, scope, last: Arc::default() }
     }
 
@@ -54,7 +54,7 @@ impl Snapshots {
         SnapshotFolder::read(&*self.fs, &self.dir).ok()?.newest_time()
     }
 
-    /// See [`RedbMeta::snapshot`].
+    /// See [`MetaStore::snapshot`].
     pub async fn take(&self, now: Timestamp) -> Result<(), MetaError> {
         let this = self.clone();
         let work = move || {

@@ -63,7 +63,7 @@ pub struct Leases {
 #[derive(Debug)]
 pub struct Engines {
     /// The metadata engine.
-    pub meta: Arc<dyn MetaStore>,
+    pub meta: Arc<MetaStore>,
     /// The blob engine.
     pub blobs: Arc<dyn BlobStore>,
     /// The upload staging area.
@@ -116,7 +116,7 @@ pub enum SparedBlobs {
     /// All there are.
     All,
     /// Those that have a row there.
-    RowsOf(Arc<dyn MetaStore>),
+    RowsOf(Arc<MetaStore>),
 }
 
 /// Whether the metadata certainly wrote nothing. After a disk or engine failure the write may appear after a restart,
@@ -175,7 +175,7 @@ impl Store {
 
     /// The metadata engine.
     #[must_use]
-    pub fn meta(&self) -> &dyn MetaStore {
+    pub fn meta(&self) -> &MetaStore {
         &*self.engines.meta
     }
 

@@ -13,7 +13,7 @@ use crate::directory::{DirectoryDraft, NewProjectEntry, NewRobotEntry, RobotChan
 use crate::policy::{Gate, Permission, rights, roles};
 use ground::world::RealEntropy;
 use storage::blobs::memory::MemoryBlobs;
-use storage::meta::memory::MemoryMeta;
+use storage::meta::MetaStore;
 use storage::uploads::testing::Yard;
 
 const PASSWORD: &str = "Correct horse 1";
@@ -35,7 +35,7 @@ impl House {
     async fn with(rules: AuthRules) -> Self {
         let yard = Yard::new();
         let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
-        let store = yard.store(Arc::new(MemoryMeta::default()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
+        let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
         let tasks = TaskScope::new();
         let directory = Directory::open(Arc::clone(&store), tasks.clone()).await.unwrap();
         let entropy = Arc::new(RealEntropy);
@@ -270,7 +270,7 @@ async fn an_easy_password_makes_no_new_administrator_and_changes_an_old_one() {
     assert!(again.authenticate(&basic(ADMIN, "admin"), None).await.is_ok());
     let yard = Yard::new();
     let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
-    let store = yard.store(Arc::new(MemoryMeta::default()), blobs);
+    let store = yard.store(Arc::new(MetaStore::in_memory()), blobs);
     let directory = Directory::open(Arc::clone(&store), TaskScope::new()).await.unwrap();
     let refused =
         Authenticator::open(OpenAuth { store, directory, ..parts(&house) }, Some(ClientSecret::new("admin"))).await;

@@ -301,7 +301,7 @@ impl Directory {
     }
 
     /// Loads a node's state before it joins with its data, and generates a nonce for recreating each of its projects.
-    pub async fn before(meta: &dyn MetaStore, entropy: &dyn Entropy) -> Result<DirectoryBeforeJoin, MetaError> {
+    pub async fn before(meta: &MetaStore, entropy: &dyn Entropy) -> Result<DirectoryBeforeJoin, MetaError> {
         let mut book = DirectorySnapshot::new(MeshId::of(&meta.membership().root));
         loop {
             let entries = meta.entries(book.last(), PAGE).await?;

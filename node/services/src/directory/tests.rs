@@ -13,8 +13,8 @@ use ground::world::RealDisk;
 use ground::world::scratch::Scratch;
 use storage::Health;
 use storage::blobs::memory::MemoryBlobs;
-use storage::meta::memory::MemoryMeta;
-use storage::meta::redb::{OpenRedb, RedbMeta};
+use storage::meta::MetaStore;
+use storage::meta::redb::{OpenRedb, MetaStore};
 use storage::meta::{MetaStore, TopicEntry, Write, tests_author};
 use storage::uploads::testing::Yard;
 
@@ -27,21 +27,21 @@ pub(super) struct House {
 
 impl House {
     pub(super) async fn new() -> Self {
-        Self::over(Arc::new(MemoryMeta::default())).await
+        Self::over(Arc::new(MetaStore::in_memory())).await
     }
 
-    async fn over(meta: Arc<dyn MetaStore>) -> Self {
+    async fn over(meta: Arc<MetaStore>) -> Self {
         let (store, yard) = Self::store(meta);
         Self { directory: Directory::open(Arc::clone(&store), TaskScope::new()).await.unwrap(), store, _yard: yard }
     }
 
     pub(super) async fn of_block(block: IdBlock) -> Self {
-        let (store, yard) = Self::store(Arc::new(MemoryMeta::default()));
+        let (store, yard) = Self::store(Arc::new(MetaStore::in_memory()));
         let directory = Directory::giving(block, Arc::clone(&store), TaskScope::new()).await.unwrap();
         Self { directory, store, _yard: yard }
     }
 
-    fn store(meta: Arc<dyn MetaStore>) -> (Arc<Store>, Yard) {
+    fn store(meta: Arc<MetaStore>) -> (Arc<Store>, Yard) {
         let yard = Yard::new();
         let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
         (yard.store(meta, blobs), yard)
@@ -443,8 +443,8 @@ impl House {
 }
 
 /// Opens the persistent backend on its own disk.
-fn open_redb(dir: &Scratch, scope: &TaskScope) -> Arc<dyn MetaStore> {
-    let meta = RedbMeta::open(OpenRedb {
+fn open_redb(dir: &Scratch, scope: &TaskScope) -> Arc<MetaStore> {
+    let meta = MetaStore::open(OpenRedb {
         fs: Arc::new(RealDisk),
         path: dir.path("meta.redb"),
         cache: 1 << 20,

@@ -18,7 +18,7 @@ use ground::world::faulty::Call;
 use ground::world::{RealClock, RealDisk, RealEntropy};
 use storage::blobs::memory::MemoryBlobs;
 use storage::identity::IdentityFiles;
-use storage::meta::memory::MemoryMeta;
+use storage::meta::MetaStore;
 use storage::meta::{Act, StoredProject};
 use storage::uploads::testing::{Yard, content};
 
@@ -104,7 +104,7 @@ pub(crate) struct Place {
 pub(crate) async fn place() -> Place {
     let yard = Yard::new();
     let blobs = MemoryBlobs::new(Arc::new(RealClock::new()));
-    let store = yard.store(Arc::new(MemoryMeta::default()), Arc::new(blobs));
+    let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::new(blobs));
     place_over(yard, store).await
 }
 

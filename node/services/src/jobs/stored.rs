@@ -90,7 +90,7 @@ pub(super) fn schedule_key(kind: &str) -> String {
 }
 
 /// All rows of this module in a store.
-pub async fn stored_rows(meta: &dyn MetaStore) -> Result<JobRows, MetaError> {
+pub async fn stored_rows(meta: &MetaStore) -> Result<JobRows, MetaError> {
     Ok(meta.locals(PREFIX.into()).await?.into_iter().collect())
 }
 

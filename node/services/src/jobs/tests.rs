@@ -8,7 +8,7 @@ use ground::world::until::until;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use storage::blobs::memory::MemoryBlobs;
-use storage::meta::memory::MemoryMeta;
+use storage::meta::MetaStore;
 use storage::meta::{Act, ActorOrigin};
 use storage::uploads::testing::Yard;
 use wire::jobs::JobRequest;
@@ -65,7 +65,7 @@ impl JobKind for Probe {
 struct Bench {
     jobs: Arc<Jobs<Host>>,
     host: Host,
-    meta: Arc<MemoryMeta>,
+    meta: Arc<MetaStore>,
     yard: Yard,
 }
 
@@ -75,9 +75,9 @@ fn act() -> Act {
 
 impl Bench {
     async fn with(rows: JobRows) -> Self {
-        let (yard, meta, host) = (Yard::new(), Arc::new(MemoryMeta::default()), Host::default());
+        let (yard, meta, host) = (Yard::new(), Arc::new(MetaStore::in_memory()), Host::default());
         let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
-        let store = yard.store(Arc::<MemoryMeta>::clone(&meta), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
+        let store = yard.store(Arc::clone(&meta), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
         let jobs = Jobs::new(vec![JobKindEntry::of::<Probe>()], store, clock, TaskScope::new());
         jobs.open(&host, &Config::default(), rows).await.unwrap();
         Self { jobs, host, meta, yard }

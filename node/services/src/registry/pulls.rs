@@ -58,7 +58,7 @@ impl PullLog {
     ///
     /// # Errors
     /// [`MetaError`] of the first batch that failed.
-    pub(super) async fn flush(&self, meta: &dyn MetaStore) -> Result<BTreeSet<RepositoryName>, MetaError> {
+    pub(super) async fn flush(&self, meta: &MetaStore) -> Result<BTreeSet<RepositoryName>, MetaError> {
         let dropped = self.dropped.swap(0, Ordering::Relaxed);
         if dropped > 0 {
             tracing::warn!(dropped, "some pulls were not counted: too many different manifests were pulled at once");
@@ -86,15 +86,15 @@ impl PullLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use storage::meta::memory::MemoryMeta;
+    use storage::meta::MetaStore;
     use storage::meta::{Act, PublishManifest, PublishOutcome, StoredProject};
 
     fn repository() -> RepositoryName {
         "p/a".parse().unwrap()
     }
 
-    async fn with_manifest() -> (MemoryMeta, Digest) {
-        let (meta, at) = (MemoryMeta::default(), Timestamp(1));
+    async fn with_manifest() -> (MetaStore, Digest) {
+        let (meta, at) = (MetaStore::in_memory(), Timestamp(1));
         let act = Act { actor: "tester".into(), at, request: "r".into(), via: Default::default() };
         let project = StoredProject { name: repository().project(), public: true, sparse: false, created: at };
         meta.create_project(project, act.clone()).await.unwrap();

@@ -23,9 +23,9 @@ const HISTORY: usize = 1000;
 /// The source, target and signer of a replay.
 pub(super) struct Voice<'a> {
     /// The source store.
-    pub(super) from: &'a dyn MetaStore,
+    pub(super) from: &'a MetaStore,
     /// The target store.
-    pub(super) into: &'a dyn MetaStore,
+    pub(super) into: &'a MetaStore,
     /// This node's signing key.
     pub(super) secret: &'a NodeSecret,
     /// The current time. No replayed record is dated later.

@@ -73,7 +73,7 @@ use storage::audit::{Audit, AuditLog, AuditParts};
 use storage::blobs::BlobStore;
 use storage::blobs::files::FileBlobs;
 use storage::blobs::memory::MemoryBlobs;
-use storage::meta::redb::{OpenRedb, RedbMeta};
+use storage::meta::redb::{OpenRedb, MetaStore};
 use storage::meta::{Act, MetaStore, StoredProject};
 use storage::note::Note;
 use storage::snapshots::Snapshots;
@@ -97,8 +97,8 @@ struct Edge {
 }
 
 /// Its writer has a scope of its own, which outlives the requests.
-fn open_meta(dir: &Scratch, health: &Health) -> RedbMeta {
-    RedbMeta::open(OpenRedb {
+fn open_meta(dir: &Scratch, health: &Health) -> MetaStore {
+    MetaStore::open(OpenRedb {
         fs: Arc::new(RealDisk),
         path: dir.path("meta.redb"),
         cache: 1 << 20,
@@ -110,7 +110,7 @@ fn open_meta(dir: &Scratch, health: &Health) -> RedbMeta {
     .unwrap()
 }
 
-fn upkeep(store: &Arc<Store>, meta: Arc<RedbMeta>, dir: &Scratch, scope: &TaskScope) -> Arc<Upkeep> {
+fn upkeep(store: &Arc<Store>, meta: Arc<MetaStore>, dir: &Scratch, scope: &TaskScope) -> Arc<Upkeep> {
     let (clock, fs): (Arc<dyn Clock>, Arc<dyn FileSystem>) = (Arc::new(RealClock::new()), Arc::new(RealDisk));
     let snapshots = Snapshots::new(meta, Arc::clone(&fs), dir.path("snapshots"), 3, scope.clone());
     fs.create_dir_all(&dir.path("snapshots")).unwrap();
@@ -128,7 +128,7 @@ fn audit(store: &Arc<Store>, dir: &Scratch, scope: &TaskScope) -> Arc<Audit> {
     Audit::new(AuditParts { log, fs, dir, sync: false, store, clock, scope })
 }
 
-async fn public_project(meta: &dyn MetaStore) {
+async fn public_project(meta: &MetaStore) {
     let act = Act { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: Default::default() };
     let project = StoredProject { name: "open".parse().unwrap(), public: true, sparse: false, created: Timestamp(1) };
     assert!(meta.create_project(project, act).await.unwrap());
@@ -167,7 +167,7 @@ impl Edge {
         } else {
             Arc::new(MemoryBlobs::new(Arc::clone(&clock)))
         };
-        let store = yard.store(Arc::<RedbMeta>::clone(&meta), blobs);
+        let store = yard.store(Arc::clone(&meta), blobs);
         public_project(store.meta()).await;
         let rules =
             AuthRules { token_ttl: Duration::from_secs(300), cache_ttl: Duration::from_secs(3600), password_checks: 2 };

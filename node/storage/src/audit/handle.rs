@@ -86,7 +86,7 @@ impl Audit {
         })
     }
 
-    fn meta(&self) -> &dyn MetaStore {
+    fn meta(&self) -> &MetaStore {
         self.store.meta()
     }
 
@@ -240,6 +240,6 @@ impl Audit {
 ///
 /// # Errors
 /// [`AuditError::Meta`].
-pub async fn anchor(meta: &dyn MetaStore) -> Result<Option<Head>, AuditError> {
+pub async fn anchor(meta: &MetaStore) -> Result<Option<Head>, AuditError> {
     Ok(meta.setting(HEAD).await?.map(|bytes| serde_json::from_slice(&bytes)).transpose()?)
 }

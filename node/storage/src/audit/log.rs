@@ -153,7 +153,7 @@ impl AuditLog {
     ///
     /// # Errors
     /// [`AuditError`]; unwritten items stay queued.
-    pub async fn drain(&mut self, meta: &dyn MetaStore) -> Result<u64, AuditError> {
+    pub async fn drain(&mut self, meta: &MetaStore) -> Result<u64, AuditError> {
         self.settle(meta).await?;
         let mut moved = 0;
         loop {
@@ -198,7 +198,7 @@ impl AuditLog {
     }
 
     /// Compares the log's head with the anchor, once. Logs a break if the log ends earlier or with another chain value.
-    async fn settle(&mut self, meta: &dyn MetaStore) -> Result<(), AuditError> {
+    async fn settle(&mut self, meta: &MetaStore) -> Result<(), AuditError> {
         if self.anchored.is_some() {
             return Ok(());
         }
@@ -226,7 +226,7 @@ impl AuditLog {
     }
 
     /// Stores the head in the metadata.
-    pub(super) async fn anchor(&mut self, meta: &dyn MetaStore) -> Result<(), AuditError> {
+    pub(super) async fn anchor(&mut self, meta: &MetaStore) -> Result<(), AuditError> {
         if self.anchored != Some(self.head) {
             put_head(meta, self.head).await?;
             self.anchored = Some(self.head);
@@ -315,7 +315,7 @@ pub(super) fn of_the_node(at: Timestamp) -> Act {
     Act { actor: "portolan".into(), at, request: "audit".into(), via: Default::default() }
 }
 
-async fn put_head(meta: &dyn MetaStore, head: Head) -> Result<(), AuditError> {
+async fn put_head(meta: &MetaStore, head: Head) -> Result<(), AuditError> {
     Ok(meta.put_setting(HEAD, serde_json::to_vec(&head)?).await?)
 }
 

@@ -129,7 +129,7 @@ impl AuditLog {
         &mut self,
         rules: &PurgeRules,
         act: Act,
-        meta: &dyn MetaStore,
+        meta: &MetaStore,
     ) -> Result<PurgeReport, AuditError> {
         self.purge_unless(rules, act, meta, &|| false).await
     }
@@ -142,7 +142,7 @@ impl AuditLog {
         &mut self,
         rules: &PurgeRules,
         act: Act,
-        meta: &dyn MetaStore,
+        meta: &MetaStore,
         stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<PurgeReport, AuditError> {
         self.drain(meta).await?;

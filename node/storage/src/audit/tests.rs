@@ -17,7 +17,7 @@ use super::verify::verify_now;
 use super::*;
 use crate::blobs::memory::MemoryBlobs;
 use crate::health::Health;
-use crate::meta::memory::MemoryMeta;
+use crate::meta::MetaStore;
 use crate::meta::{Act, MetaStore, Operation, StoredProject};
 use crate::uploads::testing::Yard;
 use ground::world::faulty::{Call, Faulty};
@@ -34,7 +34,7 @@ fn act(actor: &str, at: u64) -> Act {
     Act { actor: actor.into(), at: Timestamp(at), request: "r".into(), via: Default::default() }
 }
 
-async fn make(meta: &MemoryMeta, name: &str) {
+async fn make(meta: &MetaStore, name: &str) {
     let project = StoredProject { name: name.parse().unwrap(), public: false, sparse: false, created: Timestamp(1) };
     assert!(meta.create_project(project, act("alice", 1)).await.unwrap());
 }
@@ -68,19 +68,19 @@ fn written(dir: &Scratch) -> Vec<Vec<u64>> {
     files.iter().map(|file| file.iter().filter_map(|entry| entry.event).collect()).collect()
 }
 
-async fn look(fs: &Arc<dyn FileSystem>, dir: &Path, meta: &dyn MetaStore) -> AuditChainReport {
+async fn look(fs: &Arc<dyn FileSystem>, dir: &Path, meta: &MetaStore) -> AuditChainReport {
     verify_now(fs, dir, anchor(meta).await.unwrap()).unwrap()
 }
 
 #[tokio::test]
 async fn every_event_reaches_the_log_once_and_after_a_rebuild_too() {
-    let (disk, dir, meta) = (Faulty::default(), Scratch::new(), MemoryMeta::default());
+    let (disk, dir, meta) = (Faulty::default(), Scratch::new(), MetaStore::in_memory());
     make(&meta, "a").await;
     make(&meta, "b").await;
     assert_eq!(open(&disk, &dir).drain(&meta).await.unwrap(), 2, "the very first one as well");
     let mut log = open(&disk, &dir);
     assert_eq!(log.drain(&meta).await.unwrap(), 0);
-    let rebuilt = MemoryMeta::default();
+    let rebuilt = MetaStore::in_memory();
     rebuilt.raise_events(log.last() + 1).await.unwrap();
     make(&rebuilt, "c").await;
     assert_eq!(log.drain(&rebuilt).await.unwrap(), 1);
@@ -89,7 +89,7 @@ async fn every_event_reaches_the_log_once_and_after_a_rebuild_too() {
 
 #[tokio::test]
 async fn a_failed_write_leaves_no_half_line_and_the_log_goes_on_in_its_file() {
-    let (disk, dir, meta) = (Faulty::default(), Scratch::new(), MemoryMeta::default());
+    let (disk, dir, meta) = (Faulty::default(), Scratch::new(), MetaStore::in_memory());
     let mut log = open(&disk, &dir);
     make(&meta, "a").await;
     log.drain(&meta).await.unwrap();
@@ -109,7 +109,7 @@ async fn a_failed_write_leaves_no_half_line_and_the_log_goes_on_in_its_file() {
 
 #[tokio::test]
 async fn a_full_queue_drops_and_says_how_many_and_what_is_switched_off_is_not_written() {
-    let (disk, dir, meta) = (Faulty::default(), Scratch::new(), MemoryMeta::default());
+    let (disk, dir, meta) = (Faulty::default(), Scratch::new(), MetaStore::in_memory());
     let mut log = open(&disk, &dir);
     let sink = log.sink().clone();
     sink.switch_off([EventType::parse("pull_artifact").unwrap(), EventType::parse("create_project").unwrap()].into());
@@ -131,7 +131,7 @@ async fn a_full_queue_drops_and_says_how_many_and_what_is_switched_off_is_not_wr
 }
 
 /// A log of three files, with events and notes, on a simulated disk.
-async fn three_files(disk: &SimDisk, meta: &MemoryMeta) -> AuditLog {
+async fn three_files(disk: &SimDisk, meta: &MetaStore) -> AuditLog {
     let fs = disk.file_system();
     fs.create_dir_all(Path::new("/data")).unwrap();
     let mut log = AuditLog::open(fs, "/data/audit".into(), Health::new()).unwrap();
@@ -169,7 +169,7 @@ proptest! {
     #[test]
     fn any_byte_of_any_line_that_is_changed_is_found(file in 0..3_usize, at in any::<prop::sample::Index>(), to in 1..=255_u8) {
         runtime().block_on(async {
-            let (disk, meta) = (SimDisk::new(), MemoryMeta::default());
+            let (disk, meta) = (SimDisk::new(), MetaStore::in_memory());
             three_files(&disk, &meta).await;
             let fs = disk.file_system();
             assert_eq!(look(&fs, Path::new("/data/audit"), &meta).await.broken, None);
@@ -186,7 +186,7 @@ proptest! {
 
 #[tokio::test]
 async fn a_line_a_file_or_a_tail_that_is_gone_is_found() {
-    let (disk, meta) = (SimDisk::new(), MemoryMeta::default());
+    let (disk, meta) = (SimDisk::new(), MetaStore::in_memory());
     three_files(&disk, &meta).await;
     let (fs, dir) = (disk.file_system(), Path::new("/data/audit"));
     for (n, first) in FIRSTS.into_iter().enumerate() {
@@ -214,7 +214,7 @@ async fn a_line_a_file_or_a_tail_that_is_gone_is_found() {
 #[tokio::test]
 async fn a_node_that_starts_on_a_cut_log_says_so_in_it_and_keeps_what_it_cut() {
     for tampered in [false, true] {
-        let (disk, meta) = (SimDisk::new(), MemoryMeta::default());
+        let (disk, meta) = (SimDisk::new(), MetaStore::in_memory());
         three_files(&disk, &meta).await;
         let (fs, dir) = (disk.file_system(), Path::new("/data/audit"));
         let mut bytes = bytes_of(&disk, 11);
@@ -245,7 +245,7 @@ fn rules(types: &str, before: u64) -> PurgeRules {
 
 #[tokio::test]
 async fn a_purge_leaves_a_log_that_proves_itself_and_tampering_with_that_is_found() {
-    let (disk, meta) = (SimDisk::new(), MemoryMeta::default());
+    let (disk, meta) = (SimDisk::new(), MetaStore::in_memory());
     let mut log = three_files(&disk, &meta).await;
     let (fs, dir) = (disk.file_system(), Path::new("/data/audit"));
     let dry = PurgeRules { dry_run: true, ..rules("pull_artifact", 15) };
@@ -290,7 +290,7 @@ async fn a_purge_leaves_a_log_that_proves_itself_and_tampering_with_that_is_foun
 #[test]
 fn marks_of_a_purge_that_never_was_are_found() {
     runtime().block_on(async {
-        let (disk, meta) = (SimDisk::new(), MemoryMeta::default());
+        let (disk, meta) = (SimDisk::new(), MetaStore::in_memory());
         three_files(&disk, &meta).await;
         let (fs, dir) = (disk.file_system(), Path::new("/data/audit"));
         let whole = bytes_of(&disk, 6);
@@ -306,7 +306,7 @@ fn marks_of_a_purge_that_never_was_are_found() {
 
 #[tokio::test]
 async fn no_power_cut_breaks_the_chain_whatever_the_log_was_doing() {
-    let (disk, meta) = (SimDisk::new(), MemoryMeta::default());
+    let (disk, meta) = (SimDisk::new(), MetaStore::in_memory());
     disk.file_system().create_dir_all(Path::new("/data")).unwrap();
     disk.file_system().sync_dir(Path::new("/")).unwrap();
     disk.record();
@@ -337,7 +337,7 @@ async fn no_power_cut_breaks_the_chain_whatever_the_log_was_doing() {
 
 #[tokio::test]
 async fn entries_are_found_also_after_a_purge_and_by_an_index_made_again() {
-    let (disk, meta) = (SimDisk::new(), MemoryMeta::default());
+    let (disk, meta) = (SimDisk::new(), MetaStore::in_memory());
     let mut log = three_files(&disk, &meta).await;
     let (fs, dir) = (disk.file_system(), Path::new("/data/audit"));
     let mut index = AuditIndex::new(Arc::clone(&fs), dir.into(), true);
@@ -364,7 +364,7 @@ async fn entries_are_found_also_after_a_purge_and_by_an_index_made_again() {
 #[test]
 fn what_recovery_cuts_is_kept_and_what_is_not_ours_is_put_aside() {
     runtime().block_on(async {
-        let (disk, meta) = (SimDisk::new(), MemoryMeta::default());
+        let (disk, meta) = (SimDisk::new(), MetaStore::in_memory());
         three_files(&disk, &meta).await;
         let (fs, dir) = (disk.file_system(), Path::new("/data/audit"));
         let whole = bytes_of(&disk, 11);
@@ -399,7 +399,7 @@ fn what_recovery_cuts_is_kept_and_what_is_not_ours_is_put_aside() {
 
 #[tokio::test]
 async fn a_purge_that_is_stopped_removes_nothing() {
-    let (disk, meta) = (SimDisk::new(), MemoryMeta::default());
+    let (disk, meta) = (SimDisk::new(), MetaStore::in_memory());
     let mut log = three_files(&disk, &meta).await;
     let (fs, dir) = (disk.file_system(), Path::new("/data/audit"));
     let asked = std::sync::atomic::AtomicU32::new(0);
@@ -439,7 +439,7 @@ async fn a_log_that_nobody_bounds_has_a_bound() {
 async fn a_purge_to_fit_removes_the_oldest_files() {
     let yard = Yard::new();
     let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
-    let store = yard.store(Arc::new(MemoryMeta::default()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
+    let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
     let (fs, dir): (Arc<dyn FileSystem>, _) = (Arc::new(yard.disk.clone()), yard.dir.path("audit"));
     let mut log = AuditLog::open(Arc::clone(&fs), dir.clone(), Health::new()).unwrap();
     let now = clock.now().0;

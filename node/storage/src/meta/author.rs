@@ -314,11 +314,11 @@ pub(super) fn pushed(publish: &PublishManifest, claims: impl IntoIterator<Item =
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::meta::memory::nobody;
+    use crate::meta::tests_author;
 
     /// An author for tests, the same one each time.
     pub(crate) fn author() -> Author {
-        nobody()
+        tests_author()
     }
 
     fn act(ms: u64, actor: &str) -> Act {

@@ -1,6 +1,6 @@
 //! A read-only consistency check of all rows against the records, evaluated from scratch by [`protocol::view`].
 //!
-//! It uses only [`MetaStore`], so the same check covers both engines, in tests and after a rebuild. Its memory use is
+//! It uses only [`MetaStore`], so the same check runs in tests and after a rebuild. Its memory use is
 //! proportional to the largest project.
 
 use std::cmp::Reverse;
@@ -49,7 +49,7 @@ struct Expected {
 }
 
 struct Checking<'a> {
-    meta: &'a dyn MetaStore,
+    meta: &'a MetaStore,
     trust: MeshTrust,
     /// Whether all records come from one incarnation of this node, and no other site was ever admitted.
     alone: bool,
@@ -64,7 +64,7 @@ struct Checking<'a> {
 ///
 /// # Errors
 /// [`MetaError`] when something can't be read.
-pub async fn rows_follow_records(meta: &dyn MetaStore) -> Result<Report, MetaError> {
+pub async fn rows_follow_records(meta: &MetaStore) -> Result<Report, MetaError> {
     let trust = MeshTrust::evaluate(meta.membership().root, []);
     let mut checking = Checking {
         meta,

@@ -1,5 +1,4 @@
-//! The contract suite for metadata engines: one test per guarantee and engine, and random histories on which both
-//! engines must agree.
+//! The guarantees of the metadata store: one test for each, and random histories.
 //!
 //! The guarantees are documented at [`super::MetaStore`].
 
@@ -22,9 +21,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol::{ContentRoot, Digest, Manifest, ProjectName, RepositoryName, Tag, Timestamp};
 
-use super::memory::MemoryMeta;
 use super::redb::memory_disk::MemoryDisk;
-use super::redb::{OpenRedb, RedbMeta};
+use super::redb::{OpenRedb, MetaStore};
 use super::{
     Act, Candidate, Event, EventDetail, LinkBlob, MetaStore, MountBlob, Needed, Page, PublishManifest, PublishOutcome,
     StoredProject,
@@ -32,14 +30,11 @@ use super::{
 use crate::Health;
 use ground::workers::TaskScope;
 
-/// One `#[tokio::test]` per check and engine.
+/// One `#[tokio::test]` per check.
 macro_rules! checks {
     ($($name:ident)+) => {
-        mod memory {
-            $(#[tokio::test] async fn $name() { super::$name(crate::meta::contract::Site::memory()).await; })+
-        }
-        mod redb {
-            $(#[tokio::test] async fn $name() { super::$name(crate::meta::contract::Site::redb()).await; })+
+        mod checks {
+            $(#[tokio::test] async fn $name() { super::$name(crate::meta::contract::Site::new()).await; })+
         }
     };
 }
@@ -54,9 +49,9 @@ checks! {
     counts_follow
 }
 
-/// An engine under test, with shorthands for the intents.
+/// A store under test, with shorthands for the intents.
 pub(super) struct Site {
-    pub(super) meta: Arc<dyn MetaStore>,
+    pub(super) meta: Arc<MetaStore>,
 }
 
 pub(super) fn at(ms: u64) -> Timestamp {
@@ -137,28 +132,8 @@ pub(crate) fn image(repo: &str) -> PublishManifest {
 }
 
 impl Site {
-    /// The in-memory engine.
-    pub(super) fn memory() -> Self {
-        Self { meta: Arc::new(MemoryMeta::default()) }
-    }
-
-    /// The embedded engine on a disk in memory.
-    pub(super) fn redb() -> Self {
-        Self { meta: Arc::new(Self::redb_engine()) }
-    }
-
-    /// The concrete embedded engine, for checks of its tables.
-    pub(super) fn redb_engine() -> RedbMeta {
-        let meta = RedbMeta::open(OpenRedb {
-            fs: Arc::new(MemoryDisk::default()),
-            path: "/data/meta.redb".into(),
-            cache: 1 << 20,
-            sync: true,
-            health: Health::new(),
-            author: crate::meta::tests_author(),
-            scope: TaskScope::new(),
-        });
-        meta.unwrap()
+    pub(super) fn new() -> Self {
+        Self { meta: Arc::new(MetaStore::in_memory()) }
     }
 
     pub(super) async fn project(&self, name: &str) -> bool {

@@ -14,24 +14,7 @@ use wire::deleted::HoldTotals;
 use super::closed::ClosedProject;
 use super::{Act, ActorOrigin, Answer, Credential, LinkOf, PublishManifest};
 
-/// The part of [`super::MetaStore`] about deleted content.
-pub trait HoldStore {
-    /// Lists up to `limit` holds after `after`, by start time, each with whether an index on hold references it.
-    fn holds(&self, after: Option<ManifestHold>, limit: usize) -> Answer<'_, Vec<(ManifestHold, bool)>>;
 
-    /// The hold of a manifest.
-    fn hold_of<'a>(&'a self, place: &'a LinkOf, digest: &'a Digest) -> Answer<'a, Option<ManifestHold>>;
-
-    /// Ends a hold and returns the digests it retained, or none if it has ended or restarted since it was read. Bytes
-    /// that no repository holds become candidates due at time 0.
-    fn release_hold(&self, hold: ManifestHold) -> Answer<'_, Vec<Digest>>;
-
-    /// The number of holds, and the size of the first `limit` digests on hold that no live manifest needs.
-    fn hold_totals(&self, limit: usize) -> Answer<'_, HoldTotals>;
-
-    /// All deleted projects, by name. Those with unseen pushes come with at most `tags` of their tags.
-    fn closed_projects(&self, tags: usize) -> Answer<'_, Vec<ClosedProject>>;
-}
 
 /// A manifest on hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,7 +82,7 @@ impl ManifestHold {
         hold_key(&self.project, &self.repository, &self.digest)
     }
 
-    /// Its sort key for [`HoldStore::holds`].
+    /// Its sort key for [`MetaStore::holds`].
     pub(super) fn order(&self) -> Vec<u8> {
         [&self.start.0.to_be_bytes()[..], &self.key()].concat()
     }

@@ -1,9 +1,7 @@
-//! The contract of the metadata engines.
+//! The metadata store.
 //!
 //! [`MetaStore`] offers intents, not tables: each method is one atomic operation of the product. Each intent documents
-//! its invariants, and one suite (`contract.rs`) tests every engine against them.
-//!
-//! Engines: [`redb`] (embedded, the default) and `memory` (for tests of higher layers).
+//! its invariants, and the suite in `contract` tests them. Every write passes the queue of one writer thread.
 //!
 //! - **Durability**: when a writing intent returns `Ok`, its effects survive a power cut. Many waiting intents may
 //!   share one synced transaction (group commit).
@@ -12,20 +10,17 @@
 //!   ([`protocol::record`]). An intent that changes them writes records, each following the heads of its topic, and the
 //!   derived rows in the same transaction. Nothing else writes those rows ([`check`] compares the two). Blobs, links,
 //!   leases and candidates are local to this site and have no records.
-//! - **Time** is passed in with each intent; no engine reads a clock.
+//! - **Time** is passed in with each intent; the store reads no clock.
 
 mod author;
 pub mod check;
 pub mod closed;
 #[cfg(test)]
 mod contract;
-mod engine;
 pub mod entry;
 mod event;
 pub mod holds;
 mod intent;
-#[cfg(any(test, feature = "testing"))]
-pub mod memory;
 pub mod prune;
 pub mod redate;
 pub mod redb;
@@ -48,7 +43,7 @@ use serde::{Deserialize, Serialize};
 pub use wire::node::{ContentCounts as Counts, LeasedGarbage as Waiting};
 
 pub use author::{Author, MeshMembership};
-pub use engine::MetaStore;
+pub use self::redb::MetaStore;
 pub use entry::{AmendOutcome, Amendment, TopicEntry, Write, is_governed};
 pub use event::{Event, EventDetail, GovernedChange, GovernedKind, Operation};
 pub use intent::{
@@ -56,7 +51,7 @@ pub use intent::{
     ExpireImages, ExpiredImage, LinkBlob, MountBlob, Needed, PublishManifest, PublishOutcome, Taken, UnlinkedBlob,
 };
 pub use protocol::view::Topic;
-pub use remote::{ImageChanges, ManifestLocation, RecordedBlob, RemoteManifests};
+pub use remote::{ImageChanges, ManifestLocation, RecordedBlob};
 pub use shelf::{
     ArtifactOrder, ArtifactView, CountedPage, DeletedRepository, DeletedTo, FindRepositories, ListingRange, MAX_ID,
     ManifestPulls, ProjectTotals, RepositoryFilter, RepositoryKey, RepositoryOrder, RepositoryView, TagView,
@@ -64,7 +59,7 @@ pub use shelf::{
 };
 
 #[cfg(any(test, feature = "testing"))]
-pub use memory::nobody as tests_author;
+pub use self::redb::testing::tests_author;
 
 /// The boxed future that an intent returns.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, MetaError>> + Send + 'a>>;

@@ -19,7 +19,7 @@ const PAGE: usize = 256;
 
 /// Switches to the corrected clock, once peers confirm it, and rewrites this node's future-dated records that are still
 /// heads. Returns their number.
-pub async fn redate(meta: &dyn MetaStore, now: Timestamp, due: Timestamp) -> Result<usize, MetaError> {
+pub async fn redate(meta: &MetaStore, now: Timestamp, due: Timestamp) -> Result<usize, MetaError> {
     meta.set_back(now).await?;
     let mesh = *meta.trust().mesh();
     let projects = meta.scopes().await?.into_iter().map(|(_, scope)| scope);
@@ -44,7 +44,7 @@ pub async fn redate(meta: &dyn MetaStore, now: Timestamp, due: Timestamp) -> Res
 }
 
 async fn say_again(
-    meta: &dyn MetaStore,
+    meta: &MetaStore,
     held: &StoredRecord,
     now: Timestamp,
     due: Timestamp,
@@ -78,7 +78,7 @@ async fn say_again(
 /// Returns the predecessors of a future-dated record, following other future-dated ones: first those that other sites
 /// have, then the future-dated ones. These reach other sites one by one as their times come, and each would be live
 /// until the next unless the rewrite names it.
-async fn followed(meta: &dyn MetaStore, held: &StoredRecord, now: Timestamp) -> Result<Vec<RecordId>, MetaError> {
+async fn followed(meta: &MetaStore, held: &StoredRecord, now: Timestamp) -> Result<Vec<RecordId>, MetaError> {
     let (mut seen, mut there, mut open) = (BTreeSet::new(), Vec::new(), vec![held.clone()]);
     let mut future = Vec::new();
     while let Some(held) = open.pop() {

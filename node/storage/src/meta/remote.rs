@@ -15,47 +15,7 @@ use super::{Answer, Listing};
 /// Maximum changed images tracked individually.
 const MAX_CHANGES: usize = 16 * 1024;
 
-/// The part of [`super::MetaStore`] that distinguishes stored manifests from remote ones.
-pub trait RemoteManifests {
-    /// A repository's manifests in one location, by digest.
-    fn manifests_in<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        location: ManifestLocation,
-        after: Option<Digest>,
-        limit: usize,
-    ) -> Answer<'a, Listing<Digest>>;
 
-    /// The number of remote manifests in all projects. Costs no scan.
-    fn remote_count(&self) -> Answer<'_, u64>;
-
-    /// Lists the remote manifests that every site fetches proactively, by repository and digest: referrers, children
-    /// and cosign attachments of a stored manifest; this node's own pushes; those whose bytes are on this disk for
-    /// another reason; and one for each blob that arrived here without a manifest that pins it.
-    fn wanted_manifests(
-        &self,
-        after: Option<(RepositoryName, Digest)>,
-        limit: usize,
-    ) -> Answer<'_, Listing<(RepositoryName, Digest)>>;
-
-    /// A blob that the record of a remote manifest of this repository names.
-    fn recorded_blob<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        blob: &'a Digest,
-    ) -> Answer<'a, Option<RecordedBlob>>;
-
-    /// Lists the repositories of a project that hold bytes as a blob or a manifest, even if the project has lost its
-    /// name.
-    fn holders_in<'a>(&'a self, project: &'a ScopeId, digest: &'a Digest) -> Answer<'a, BTreeSet<RepositoryName>>;
-
-    /// Unlinks blobs that live manifests name, in one transaction with an event: see [`super::prune`]. Bytes that nobody
-    /// holds any more become a GC candidate that is due at once.
-    fn prune_blobs(&self, prune: PruneBlobs) -> Answer<'_, PrunedBlobs>;
-
-    /// The images that gained or lost a stored part since the last call. Kept in memory, for one caller.
-    fn take_image_changes(&self) -> ImageChanges;
-}
 
 /// The location of a manifest's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

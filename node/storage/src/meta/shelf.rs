@@ -202,7 +202,7 @@ pub enum DeletedTo {
 /// [`MetaError`]; then a part may be deleted. [`DeletedRepository::NotHome`] also after a part, when tags went to another
 /// site meanwhile.
 pub async fn delete_in_steps(
-    meta: &dyn MetaStore,
+    meta: &MetaStore,
     name: &RepositoryName,
     most: usize,
     due: Timestamp,

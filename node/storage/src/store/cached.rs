@@ -82,8 +82,8 @@ mod tests {
 
     use super::*;
     use crate::blobs::memory::MemoryBlobs;
-    use crate::meta::memory::MemoryMeta;
-    use crate::meta::{MetaStore as _, StoredProject};
+    use crate::meta::MetaStore;
+    use crate::meta::{MetaStore, StoredProject};
     use crate::store::SparedBlobs;
     use crate::uploads::testing::Yard;
 
@@ -97,7 +97,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_cached_stays_as_long_as_its_cache_wants_and_what_others_hold_stays_beyond() {
-        let (yard, meta) = (Yard::new(), Arc::new(MemoryMeta::default()));
+        let (yard, meta) = (Yard::new(), Arc::new(MetaStore::in_memory()));
         for name in ["hub", "shop"] {
             let name = name.parse().unwrap();
             let project = StoredProject { name, public: true, sparse: false, created: Timestamp(1) };
@@ -126,7 +126,7 @@ mod tests {
 
     #[tokio::test]
     async fn bytes_that_rows_are_still_to_come_for_stay_when_a_cache_lets_go() {
-        let (yard, meta, earlier) = (Yard::new(), Arc::new(MemoryMeta::default()), Arc::new(MemoryMeta::default()));
+        let (yard, meta, earlier) = (Yard::new(), Arc::new(MetaStore::in_memory()), Arc::new(MetaStore::in_memory()));
         for meta in [&meta, &earlier] {
             let project =
                 StoredProject { name: "hub".parse().unwrap(), public: true, sparse: false, created: Timestamp(1) };
@@ -135,7 +135,7 @@ mod tests {
         let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
         let hub: RepositoryName = "hub/library/app".parse().unwrap();
         let (known, other) = (Bytes::from_static(b"of before"), Bytes::from_static(b"of today"));
-        let before = yard.store(Arc::<MemoryMeta>::clone(&earlier), Arc::<MemoryBlobs>::clone(&blobs));
+        let before = yard.store(Arc::clone(&earlier), Arc::<MemoryBlobs>::clone(&blobs));
         assert!(
             before
                 .cache((&hub, scope_of(&before, &hub).await), &Digest::sha256(&known), known.clone(), act())

@@ -9,8 +9,8 @@ use protocol::seam::Space;
 
 use super::*;
 use crate::blobs::memory::MemoryBlobs;
-use crate::meta::memory::MemoryMeta;
-use crate::meta::redb::{OpenRedb, RedbMeta};
+use crate::meta::MetaStore;
+use crate::meta::redb::{OpenRedb, MetaStore};
 use crate::meta::{PublishManifest, PublishOutcome, StoredProject};
 use crate::uploads::testing::Yard;
 use ground::world::scratch::Scratch;
@@ -24,11 +24,11 @@ fn act() -> Act {
     Act { actor: "alice".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
 }
 
-async fn store(yard: &Yard, meta: Arc<dyn MetaStore>) -> Arc<Store> {
+async fn store(yard: &Yard, meta: Arc<MetaStore>) -> Arc<Store> {
     store_over(yard, meta, MemoryBlobs::new(Arc::new(yard.clock.clone()))).await
 }
 
-async fn store_over(yard: &Yard, meta: Arc<dyn MetaStore>, blobs: MemoryBlobs) -> Arc<Store> {
+async fn store_over(yard: &Yard, meta: Arc<MetaStore>, blobs: MemoryBlobs) -> Arc<Store> {
     let store = yard.store(meta, Arc::new(blobs));
     let project = StoredProject { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
     assert!(store.meta().create_project(project, act()).await.unwrap());
@@ -52,7 +52,7 @@ async fn garbage(yard: &Yard, store: &Store, count: usize) -> Vec<Digest> {
 #[tokio::test]
 async fn a_full_disk_gets_its_bytes_back_at_once() {
     let yard = Yard::new();
-    let store = store(&yard, Arc::new(MemoryMeta::default())).await;
+    let store = store(&yard, Arc::new(MetaStore::in_memory())).await;
     garbage(&yard, &store, 1).await;
     let report = store.collect_garbage(GcMode::None, || false).await.unwrap();
     assert_eq!((report.freed, report.trash_removed), (1, 0), "with room to spare the trash has its time");
@@ -71,7 +71,7 @@ async fn a_full_disk_gets_its_bytes_back_at_once() {
 async fn a_full_disk_gets_bytes_back_that_went_to_the_trash_by_a_clock_that_was_wrong() {
     let (yard, ahead) = (Yard::new(), Stepped::default());
     ahead.step(Duration::from_secs(10 * 365 * 86_400));
-    let store = store_over(&yard, Arc::new(MemoryMeta::default()), MemoryBlobs::new(Arc::new(ahead))).await;
+    let store = store_over(&yard, Arc::new(MetaStore::in_memory()), MemoryBlobs::new(Arc::new(ahead))).await;
     garbage(&yard, &store, 1).await;
     assert_eq!(store.collect_garbage(GcMode::None, || false).await.unwrap().freed, 1);
     yard.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
@@ -113,7 +113,7 @@ async fn what_was_deleted_gives_its_room_back_when_it_is_wanted_and_nobody_relie
         (GcMode::Dry, true, false, false),
     ] {
         let yard = Yard::new();
-        let store = store(&yard, Arc::new(MemoryMeta::default())).await;
+        let store = store(&yard, Arc::new(MetaStore::in_memory())).await;
         let pushed = image(&yard, &store, layer).await;
         let layer = Digest::sha256(layer);
         if is_told {
@@ -140,7 +140,7 @@ async fn what_was_deleted_gives_its_room_back_when_it_is_wanted_and_nobody_relie
 async fn an_image_comes_back_from_the_trash_until_that_is_emptied() {
     for (emptied, found) in [(false, 3), (true, 0)] {
         let yard = Yard::new();
-        let store = store(&yard, Arc::new(MemoryMeta::default())).await;
+        let store = store(&yard, Arc::new(MetaStore::in_memory())).await;
         let pushed = image(&yard, &store, b"a layer").await;
         store.meta().delete_manifest(&repository(), &pushed, store.due(), act()).await.unwrap();
         yard.clock.step(Duration::from_secs(3600));
@@ -166,7 +166,7 @@ async fn an_image_comes_back_from_the_trash_until_that_is_emptied() {
 #[tokio::test]
 async fn a_run_ends_when_asked() {
     let yard = Yard::new();
-    let store = store(&yard, Arc::new(MemoryMeta::default())).await;
+    let store = store(&yard, Arc::new(MetaStore::in_memory())).await;
     garbage(&yard, &store, 5).await;
     let asked = AtomicUsize::new(0);
     let report = store.collect_garbage(GcMode::None, || asked.fetch_add(1, Ordering::SeqCst) == 2).await.unwrap();
@@ -179,7 +179,7 @@ async fn a_run_ends_when_asked() {
 async fn a_damaged_candidate_holds_up_no_other() {
     let (yard, dir) = (Yard::new(), Scratch::new());
     let path = dir.path("meta.redb");
-    let meta = RedbMeta::open(OpenRedb {
+    let meta = MetaStore::open(OpenRedb {
         fs: Arc::new(yard.disk.clone()),
         path: Path::new(&path).into(),
         cache: 1 << 20,

@@ -7,13 +7,13 @@ use protocol::seam::Space;
 use super::*;
 use crate::blobs::memory::MemoryBlobs;
 use crate::meta::StoredProject;
-use crate::meta::memory::MemoryMeta;
+use crate::meta::MetaStore;
 use crate::uploads::UploadId;
 use crate::uploads::testing::{Yard, begin};
 
 struct Site {
     yard: Yard,
-    meta: MemoryMeta,
+    meta: MetaStore,
     store: Arc<Store>,
     id: UploadId,
 }
@@ -33,7 +33,7 @@ fn digest() -> Digest {
 impl Site {
     /// Creates a store with a session that has received `abc`.
     async fn new() -> Self {
-        let (yard, meta) = (Yard::new(), MemoryMeta::default());
+        let (yard, meta) = (Yard::new(), MetaStore::in_memory());
         let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
         let store = yard.store(Arc::new(meta.clone()), blobs);
         let id = yard.uploads.begin(begin(Algorithm::Sha256)).await.unwrap().id;

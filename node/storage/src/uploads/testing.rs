@@ -68,12 +68,12 @@ impl Yard {
     }
 
     /// A store over this yard's uploads and the given engines, with leases of an hour.
-    pub fn store(&self, meta: Arc<dyn MetaStore>, blobs: Arc<dyn BlobStore>) -> Arc<Store> {
+    pub fn store(&self, meta: Arc<MetaStore>, blobs: Arc<dyn BlobStore>) -> Arc<Store> {
         self.store_within(meta, blobs, RoomLimits { ballast: 0, refuse_uploads_at: 100, keep_free: 0 })
     }
 
     /// Like `store`, with the given disk space limits.
-    pub fn store_within(&self, meta: Arc<dyn MetaStore>, blobs: Arc<dyn BlobStore>, room: RoomLimits) -> Arc<Store> {
+    pub fn store_within(&self, meta: Arc<MetaStore>, blobs: Arc<dyn BlobStore>, room: RoomLimits) -> Arc<Store> {
         let (fs, clock): (Arc<dyn FileSystem>, Arc<dyn Clock>) =
             (Arc::new(self.disk.clone()), Arc::new(self.clock.clone()));
         let room = Room::open(fs, self.dir.root().into(), room, Arc::clone(&clock)).unwrap();

@@ -299,7 +299,7 @@ impl FarewellTally {
 }
 
 /// Whether this node has left its mesh. It may have received no other notice of that.
-pub async fn has_left(meta: &dyn MetaStore) -> Result<bool, MetaError> {
+pub async fn has_left(meta: &MetaStore) -> Result<bool, MetaError> {
     Ok(meta.setting(LEFT).await?.is_some_and(|grant| grant == meta.membership().grant.0))
 }
 

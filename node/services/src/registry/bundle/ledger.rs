@@ -45,11 +45,11 @@ fn name(site: &NodeKey) -> String {
 
 impl Ledger {
     /// Loads a site's ledger. An unreadable one counts as empty, which only makes the next bundle larger.
-    pub(super) async fn load(meta: &dyn MetaStore, site: &NodeKey) -> Result<Self, MetaError> {
+    pub(super) async fn load(meta: &MetaStore, site: &NodeKey) -> Result<Self, MetaError> {
         Ok(meta.local(name(site)).await?.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
     }
 
-    pub(super) async fn save(&self, meta: &dyn MetaStore, site: &NodeKey) -> Result<(), MetaError> {
+    pub(super) async fn save(&self, meta: &MetaStore, site: &NodeKey) -> Result<(), MetaError> {
         meta.put_locals(vec![(name(site), Some(protocol::canonical::encode(self)))]).await
     }
 

@@ -47,7 +47,7 @@ enum OldState {
 }
 
 /// The rows to add to `own`. `earlier` is the node's store from before it joined.
-pub(super) async fn rows(own: &dyn MetaStore, earlier: Option<&dyn MetaStore>) -> Result<JobRows, MetaError> {
+pub(super) async fn rows(own: &MetaStore, earlier: Option<&MetaStore>) -> Result<JobRows, MetaError> {
     let mut rows = JobRows::new();
     if stored_rows(own).await?.contains_key(DONE) {
         return Ok(rows);
@@ -65,7 +65,7 @@ pub(super) async fn rows(own: &dyn MetaStore, earlier: Option<&dyn MetaStore>) -
     Ok(rows)
 }
 
-async fn before_joining(earlier: &dyn MetaStore) -> Result<JobRows, MetaError> {
+async fn before_joining(earlier: &MetaStore) -> Result<JobRows, MetaError> {
     let stored = stored_rows(earlier).await?;
     let mut rows = if stored.contains_key(DONE) { JobRows::new() } else { old_purges(earlier).await? };
     // An unfinished job was not meant for the content of the mesh.
@@ -75,7 +75,7 @@ async fn before_joining(earlier: &dyn MetaStore) -> Result<JobRows, MetaError> {
     Ok(rows)
 }
 
-async fn old_purges(meta: &dyn MetaStore) -> Result<JobRows, MetaError> {
+async fn old_purges(meta: &MetaStore) -> Result<JobRows, MetaError> {
     let history: Vec<OldPurge> = setting(meta, OLD_HISTORY).await?.unwrap_or_default();
     let mut rows: JobRows = history.into_iter().map(|purge| purge.into_job().row()).collect();
     if let Some(OldSchedule { kind, cron, parameters, created, updated }) = setting(meta, OLD_SCHEDULE).await? {
@@ -89,7 +89,7 @@ async fn old_purges(meta: &dyn MetaStore) -> Result<JobRows, MetaError> {
     Ok(rows)
 }
 
-async fn setting<T: DeserializeOwned>(meta: &dyn MetaStore, name: &'static str) -> Result<Option<T>, MetaError> {
+async fn setting<T: DeserializeOwned>(meta: &MetaStore, name: &'static str) -> Result<Option<T>, MetaError> {
     let Some(bytes) = meta.setting(name).await? else { return Ok(None) };
     Ok(serde_json::from_slice(&bytes)
         .inspect_err(|error| tracing::error!(name, %error, "skipped an unreadable setting"))
@@ -133,13 +133,13 @@ impl OldPurge {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
-    use storage::meta::memory::MemoryMeta;
+    use storage::meta::MetaStore;
 
     use super::*;
 
     #[tokio::test]
     async fn purges_in_the_released_form_are_taken_over_once_also_across_a_join() {
-        let (old, joined) = (MemoryMeta::default(), MemoryMeta::default());
+        let (old, joined) = (MetaStore::in_memory(), MetaStore::in_memory());
         assert!(rows(&old, None).await.unwrap().is_empty(), "a new node writes nothing");
         let parameters = json!({ "audit_retention_hour": 9, "include_event_types": "login_user", "dry_run": false });
         let states = [

@@ -31,7 +31,7 @@ impl Migration {
     /// Migrates a whole project, resuming from its saved progress.
     pub(super) async fn bring(
         self: &Arc<Self>,
-        earlier: &dyn MetaStore,
+        earlier: &MetaStore,
         old: &ProjectEntry,
         new: &Arc<ProjectEntry>,
         progress: &mut Progress,
@@ -70,7 +70,7 @@ impl Migration {
 
     async fn bring_page(
         self: &Arc<Self>,
-        earlier: &dyn MetaStore,
+        earlier: &MetaStore,
         new: &Arc<ProjectEntry>,
         page: &[&StoredRecord],
     ) -> Result<u64, MigrationError> {
@@ -163,7 +163,7 @@ impl Migration {
     }
 
     /// Migrates the descriptions of repositories.
-    async fn describe(&self, earlier: &dyn MetaStore, old: &ProjectEntry) -> Result<(), MigrationError> {
+    async fn describe(&self, earlier: &MetaStore, old: &ProjectEntry) -> Result<(), MigrationError> {
         use storage::meta::{ListingRange, RepositoryOrder};
         let (mut offset, limit) = (0, PAGE);
         loop {

@@ -43,7 +43,7 @@ const LOOK: Duration = Duration::from_secs(2);
 /// The dependencies of a migration.
 pub struct OpenMigration {
     /// The pre-join metadata, or the reason it can't be read.
-    pub earlier: Result<Arc<dyn MetaStore>, String>,
+    pub earlier: Result<Arc<MetaStore>, String>,
     /// Deletes the pre-join metadata permanently.
     pub forget: Box<dyn Fn() -> io::Result<()> + Send + Sync>,
     /// The current store, with the blobs.
@@ -206,7 +206,7 @@ impl Migration {
     }
 
     /// The node's store from before it joined, if that can be read.
-    pub(super) fn earlier_store(&self) -> Option<&dyn MetaStore> {
+    pub(super) fn earlier_store(&self) -> Option<&MetaStore> {
         self.parts.earlier.as_deref().ok()
     }
 

@@ -12,7 +12,7 @@ use crate::proxy::stage::{soon, until};
 use ground::world::{RealDisk, RealEntropy};
 use storage::RoomLimits;
 use storage::blobs::files::FileBlobs;
-use storage::meta::memory::MemoryMeta;
+use storage::meta::MetaStore;
 use storage::uploads::testing::Yard;
 
 struct Hub {
@@ -232,7 +232,7 @@ async fn a_disk_that_fills_up_gets_room_from_caches_before_a_push_is_refused() {
     yard.disk.set_size(DISK, yard.dir.root().into());
     // Refused from 12 MiB on.
     let limits = RoomLimits { ballast: 0, refuse_uploads_at: 75, keep_free: 0 };
-    let store = yard.store_within(Arc::new(MemoryMeta::default()), Arc::new(blobs), limits);
+    let store = yard.store_within(Arc::new(MetaStore::in_memory()), Arc::new(blobs), limits);
     let site = crate::fetch::tests::place_over(yard, store).await;
     let hub = Hub::over(site, &[("proxy_cache_pins", "library/app:keep")], Evil::new(|_| Vec::new()).await).await;
     let (store, act, cached) = (&hub.site.store, hub.mirror.0.act(), (&hub.place.repository, hub.place.scope));

@@ -37,7 +37,7 @@ struct StatedCreation {
 pub(super) struct ManifestPushes(Vec<(StoredRecord, Option<Timestamp>)>);
 
 impl ManifestPushes {
-    pub(super) async fn read(meta: &dyn MetaStore, manifest: &Topic) -> Result<Self, MetaError> {
+    pub(super) async fn read(meta: &MetaStore, manifest: &Topic) -> Result<Self, MetaError> {
         let push = |head: StoredRecord| {
             let (value, _) = ManifestValue::decode(head.value.as_deref()?).ok()?;
             (!value.withdrawn).then_some((head, value.source_pushed))

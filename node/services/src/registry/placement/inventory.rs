@@ -191,7 +191,7 @@ async fn read_images(store: &Store, scope: ScopeId, name: &RepositoryName) -> Re
 }
 
 /// The indexes that name a manifest, directly or through others, by digest.
-async fn indexes_of(meta: &dyn MetaStore, name: &RepositoryName, digest: Digest) -> Result<Vec<Digest>, MetaError> {
+async fn indexes_of(meta: &MetaStore, name: &RepositoryName, digest: Digest) -> Result<Vec<Digest>, MetaError> {
     let (mut found, mut open) = (BTreeSet::new(), vec![digest]);
     while let Some(child) = open.pop().filter(|_| found.len() < MAX_INDEXES) {
         let parents = meta.parents_of(name, &child, MAX_INDEXES - found.len()).await?;

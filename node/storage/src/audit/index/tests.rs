@@ -12,7 +12,7 @@ use super::super::words::EventType;
 use super::*;
 use crate::health::Health;
 use crate::meta::Act;
-use crate::meta::memory::MemoryMeta;
+use crate::meta::MetaStore;
 
 const DIR: &str = "/data/audit";
 /// Enough for three blocks, the last of them not full.
@@ -132,7 +132,7 @@ fn filters() -> impl Strategy<Value = AuditFilter> {
 
 #[tokio::test]
 async fn the_index_says_what_a_walk_over_all_entries_says() {
-    let (disk, meta) = (SimDisk::new(), MemoryMeta::default());
+    let (disk, meta) = (SimDisk::new(), MetaStore::in_memory());
     let fs = disk.file_system();
     let mut log = log_of(&fs, 0..ENTRIES);
     let mut index = index_of(&fs, &log);

@@ -25,7 +25,7 @@ checks! {
 const WHOLE: ListingRange = ListingRange { offset: 0, limit: 99 };
 
 /// Runs every query by repository name. Each result is text with a label, which identifies a mismatch.
-async fn asked(meta: &Arc<dyn MetaStore>, name: &str, manifest: &Digest, blob: &Digest) -> Vec<(&'static str, String)> {
+async fn asked(meta: &Arc<MetaStore>, name: &str, manifest: &Digest, blob: &Digest) -> Vec<(&'static str, String)> {
     let (name, project) = (repository(name), repository(name).project());
     let by_digest = Reference::Digest(*manifest);
     let by_tag = Reference::Tag(tag("t"));

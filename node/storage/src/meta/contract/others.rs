@@ -104,12 +104,12 @@ fn tell(from: &Ledger, to: &mut Ledger) {
     to.wake(at(100_000));
 }
 
-async fn all_of(meta: &dyn MetaStore) -> Vec<StoredRecord> {
+async fn all_of(meta: &MetaStore) -> Vec<StoredRecord> {
     meta.records(None, 100_000).await.unwrap().items
 }
 
 /// Exchanges all records between the engine and a ledger.
-pub(super) async fn meet(meta: &dyn MetaStore, ledger: &mut Ledger) -> Taken {
+pub(super) async fn meet(meta: &MetaStore, ledger: &mut Ledger) -> Taken {
     let taken = hear(meta, ledger.set().iter().cloned().collect()).await;
     for held in all_of(meta).await {
         ledger.take(held.record, held.value, at(100_000));
@@ -118,7 +118,7 @@ pub(super) async fn meet(meta: &dyn MetaStore, ledger: &mut Ledger) -> Taken {
     taken
 }
 
-async fn hear(meta: &dyn MetaStore, heard: Vec<StoredRecord>) -> Taken {
+async fn hear(meta: &MetaStore, heard: Vec<StoredRecord>) -> Taken {
     meta.take_in(heard, at(500)).await.unwrap()
 }
 
@@ -499,8 +499,8 @@ async fn settings_that_contradict_each_other_are_settled_by_a_choice(site: Site)
 
 #[tokio::test]
 async fn scopes_that_come_to_nothing_cost_pushes_nothing() {
-    let redb = Arc::new(Site::redb_engine());
-    let site = Site { meta: Arc::clone(&redb) as Arc<dyn MetaStore> };
+    let redb = Arc::new(MetaStore::in_memory());
+    let site = Site { meta: Arc::clone(&redb) };
     let (mut others, _) = site.among_others().await;
     // Admitted, but with no rights.
     others.operator.grant(&grant_of(50, &[]), "operator", at(60)).unwrap();

@@ -1,4 +1,4 @@
-//! Random histories over a small data set, applied to both engines. All results and reads must be equal.
+//! Random histories over a small data set. Rows must follow the records, and a restart must change no read.
 
 use std::fmt::Debug;
 
@@ -7,6 +7,7 @@ use protocol::Reference;
 
 use super::{Site, act, at, blob, manifest, needed, repository, tag};
 use crate::meta::check;
+use crate::meta::redb::memory_disk::MemoryDisk;
 use crate::meta::{
     Answer, ArtifactOrder, FindRepositories, LinkBlob, LinkOf, ListingRange, ManifestPulls, MetaError, MetaStore,
     MountBlob, Page, PublishManifest, RepositoryOrder, StoredProject, delete_in_steps,
@@ -169,7 +170,7 @@ async fn told<T: Debug>(answer: Answer<'_, T>) -> String {
     }
 }
 
-async fn apply(meta: &dyn MetaStore, step: &Step, now: u64) -> String {
+async fn apply(meta: &MetaStore, step: &Step, now: u64) -> String {
     let repo = |n: usize| repository(REPOSITORIES[n]);
     match step {
         Step::Setting(name, value) => told(meta.put_setting(SETTINGS[*name], vec![*value])).await,
@@ -257,7 +258,7 @@ async fn apply(meta: &dyn MetaStore, step: &Step, now: u64) -> String {
     }
 }
 
-async fn collect(meta: &dyn MetaStore, candidate: &super::Candidate, now: u64) -> String {
+async fn collect(meta: &MetaStore, candidate: &super::Candidate, now: u64) -> String {
     let judged = told(meta.judge(candidate, at(now))).await;
     let done = told(meta.collect(candidate, at(now))).await;
     assert_eq!(judged, done);
@@ -265,7 +266,7 @@ async fn collect(meta: &dyn MetaStore, candidate: &super::Candidate, now: u64) -
 }
 
 /// Returns the engine's observable state.
-async fn state(meta: &dyn MetaStore) -> Vec<String> {
+async fn state(meta: &MetaStore) -> Vec<String> {
     let (whole, small) = (|| Page { after: None, limit: 99 }, || Page { after: Some("p/a".into()), limit: 1 });
     let mut told_all = vec![
         told(meta.counts()).await,
@@ -309,7 +310,7 @@ async fn state(meta: &dyn MetaStore) -> Vec<String> {
 const WHOLE: ListingRange = ListingRange { offset: 0, limit: 99 };
 const PART: ListingRange = ListingRange { offset: 1, limit: 1 };
 
-async fn repository_state(meta: &dyn MetaStore, name: &str, told_all: &mut Vec<String>) {
+async fn repository_state(meta: &MetaStore, name: &str, told_all: &mut Vec<String>) {
     let name = repository(name);
     told_all.push(told(meta.tags(&name, Page { after: None, limit: 99 })).await);
     told_all.push(told(meta.tags(&name, Page { after: Some("a".into()), limit: 1 })).await);
@@ -344,24 +345,18 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn both_engines_tell_the_same_history(steps in prop::collection::vec(step(), 1..80)) {
+    fn rows_follow_the_records_and_survive_a_restart(steps in prop::collection::vec(step(), 1..80)) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {
-            let (memory, redb) = (Site::memory().meta, Site::redb().meta);
-            for site in [&memory, &redb] {
-                apply(&**site, &Step::Project(0), 0).await;
-            }
+            let disk = MemoryDisk::default();
+            let meta = MetaStore::on(disk.clone());
+            apply(&meta, &Step::Project(0), 0).await;
             for (now, step) in (1..).zip(&steps) {
-                assert_eq!(apply(&*memory, step, now).await, apply(&*redb, step, now).await, "{step:?}");
-                let (one, other) = (state(&*memory).await, state(&*redb).await);
-                for (one, other) in one.iter().zip(&other) {
-                    assert_eq!(one, other, "after {step:?}");
-                }
-                for site in [&memory, &redb] {
-                    let report = check::rows_follow_records(&**site).await.unwrap();
-                    assert_eq!(report.differences, [""; 0], "after {step:?}");
-                }
+                apply(&meta, step, now).await;
+                let report = check::rows_follow_records(&meta).await.unwrap();
+                assert_eq!(report.differences, [""; 0], "after {step:?}");
             }
+            assert_eq!(state(&meta).await, state(&MetaStore::copy_of(&disk)).await);
         });
     }
 }

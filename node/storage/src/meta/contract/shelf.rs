@@ -197,7 +197,7 @@ impl RepositoryFilter for Ends {
     }
 }
 
-async fn repositories_are_found_in_any_order(meta: &dyn MetaStore) {
+async fn repositories_are_found_in_any_order(meta: &MetaStore) {
     let mut all = meta.shown_repositories(None, RepositoryOrder::Name, WHOLE).await.unwrap().items;
     all.retain(|view| view.name.as_str().ends_with("/front"));
     let projects: BTreeSet<_> = all.iter().map(|view| view.name.project()).collect();

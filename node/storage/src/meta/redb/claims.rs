@@ -50,7 +50,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
         Ok(size.filter(|size| *size != UNCHARGED).unwrap_or_default())
     }
 
-    /// From the table of claims: see [`crate::meta::RemoteManifests::recorded_blob`]. `record` reads a record by its number.
+    /// From the table of claims: see [`crate::meta::MetaStore::recorded_blob`]. `record` reads a record by its number.
     pub(super) fn claimed_blob(
         &self,
         at: &StoredRepository,

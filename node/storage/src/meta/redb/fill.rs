@@ -8,7 +8,7 @@ use protocol::{ContentRoot, Digest, ProjectName, RepositoryName, Tag, Timestamp}
 use super::failure::Failure;
 use super::tables::{self, Kind, StoredRepository};
 use super::writing::Writing;
-use super::{Act, MetaError, RedbMeta};
+use super::{Act, MetaError, MetaStore};
 use crate::meta::rows::{HeldRow, ManifestRow, PartsRow, RepositoryRow, TagRow};
 use crate::meta::{BlobRow, StoredProject};
 
@@ -48,7 +48,7 @@ fn named<T: std::str::FromStr>(name: &str) -> Result<T, MetaError> {
     name.parse().map_err(|_| MetaError::Engine(format!("{name} is not a valid name")))
 }
 
-impl RedbMeta {
+impl MetaStore {
     /// Fills a new store. Not crash-safe: discard a partly filled store.
     ///
     /// # Errors

@@ -6,7 +6,7 @@ use std::time::Duration;
 use protocol::seam::Clock;
 use protocol::{Reference, Timestamp};
 
-use super::{Fill, OpenRedb, RedbMeta};
+use super::{Fill, OpenRedb, MetaStore};
 use crate::Health;
 use crate::meta::{Act, ArtifactOrder, FindRepositories, ListingRange, MetaStore, RepositoryOrder, tests_author};
 use ground::workers::TaskScope;
@@ -17,7 +17,7 @@ fn act() -> Act {
     Act { actor: "tester".into(), at: Timestamp(1000), request: "r".into(), via: Default::default() }
 }
 
-async fn filled(dir: &Scratch, fill: Fill) -> RedbMeta {
+async fn filled(dir: &Scratch, fill: Fill) -> MetaStore {
     let options = OpenRedb {
         fs: Arc::new(ground::world::RealDisk),
         path: dir.path("meta.redb"),
@@ -27,7 +27,7 @@ async fn filled(dir: &Scratch, fill: Fill) -> RedbMeta {
         author: tests_author(),
         scope: TaskScope::new(),
     };
-    let meta = RedbMeta::open(options).unwrap();
+    let meta = MetaStore::open(options).unwrap();
     meta.fill(fill, &act()).await.unwrap();
     meta
 }

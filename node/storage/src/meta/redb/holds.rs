@@ -9,12 +9,12 @@ use protocol::{Digest, RepositoryName, Timestamp};
 use redb::ReadableTable;
 use wire::deleted::HoldTotals;
 
-use super::RedbMeta;
+use super::MetaStore;
 use super::failure::Failure;
 use super::tables::{self, StoredRepository, Tables, View};
 use super::writing::Writing;
 use crate::meta::closed::ClosedProject;
-use crate::meta::holds::{HoldParts, HoldStore, ManifestHold, by_retention, hold_key};
+use crate::meta::holds::{HoldParts,  ManifestHold, by_retention, hold_key};
 use crate::meta::rows::{self, HeldRow, ManifestRow, PartsRow, TagRow};
 use crate::meta::{Act, Answer, EventDetail, LinkOf};
 
@@ -129,7 +129,7 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// See [`HoldStore::release_hold`].
+    /// See [`MetaStore::release_hold`].
     fn end_hold(&mut self, hold: &ManifestHold) -> Result<Vec<Digest>, Failure> {
         let key = hold.key();
         if self.tables.delete_holds.get::<ManifestHold>(&key)?.as_ref() != Some(hold) {
@@ -213,24 +213,31 @@ impl View {
     }
 }
 
-impl HoldStore for RedbMeta {
-    fn holds(&self, after: Option<ManifestHold>, limit: usize) -> Answer<'_, Vec<(ManifestHold, bool)>> {
+impl MetaStore {
+/// Lists up to `limit` holds after `after`, by start time, each with whether an index on hold references it.
+    pub fn holds(&self, after: Option<ManifestHold>, limit: usize) -> Answer<'_, Vec<(ManifestHold, bool)>> {
         self.read(|view| view.hold_page(after.as_ref(), limit))
     }
 
-    fn hold_of<'a>(&'a self, place: &'a LinkOf, digest: &'a Digest) -> Answer<'a, Option<ManifestHold>> {
+/// The hold of a manifest.
+    pub fn hold_of<'a>(&'a self, place: &'a LinkOf, digest: &'a Digest) -> Answer<'a, Option<ManifestHold>> {
         self.read(|view| view.delete_holds()?.get(&hold_key(&place.project, &place.repository, digest)))
     }
 
-    fn release_hold(&self, hold: ManifestHold) -> Answer<'_, Vec<Digest>> {
+/// Ends a hold and returns the digests it retained, or none if it has ended or restarted since it was read. Bytes
+    /// that no repository holds become candidates due at time 0.
+    pub fn release_hold(&self, hold: ManifestHold) -> Answer<'_, Vec<Digest>> {
         self.write(move |writing| writing.end_hold(&hold))
     }
 
-    fn hold_totals(&self, limit: usize) -> Answer<'_, HoldTotals> {
+/// The number of holds, and the size of the first `limit` digests on hold that no live manifest needs.
+    pub fn hold_totals(&self, limit: usize) -> Answer<'_, HoldTotals> {
         self.read(|view| view.count_holds(limit))
     }
 
-    fn closed_projects(&self, tags: usize) -> Answer<'_, Vec<ClosedProject>> {
+/// All deleted projects, by name. Those with unseen pushes come with at most `tags` of their tags.
+    pub fn closed_projects(&self, tags: usize) -> Answer<'_, Vec<ClosedProject>> {
         self.read(|view| view.closed(tags))
     }
 }
+

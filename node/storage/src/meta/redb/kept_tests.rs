@@ -4,10 +4,10 @@ use protocol::record::{RecordLookup as _, RecordSet};
 use protocol::trust::MeshTrust;
 use protocol::view::{Topic, View, ViewStore as _};
 
-use super::RedbMeta;
+use super::MetaStore;
 use super::writing::Writing;
 
-impl RedbMeta {
+impl MetaStore {
     /// Compares every row of the stored view, and the trust state, with those computed from all records.
     pub(in crate::meta) fn kept_is_from_scratch(&self) {
         let mut all = RecordSet::default();
@@ -59,7 +59,7 @@ impl RedbMeta {
     }
 }
 
-impl RedbMeta {
+impl MetaStore {
     /// Returns the number of scopes that a push to a project must visit.
     pub(in crate::meta) fn held_scopes(&self, project: &str) -> usize {
         let transaction = self.shared.begin_read().unwrap();

@@ -1,4 +1,5 @@
-//! An in-memory disk with sync counters and fault injection, for this engine's tests.
+//! An in-memory disk with sync counters and fault injection, for tests.
+#![allow(clippy::unwrap_used, reason = "for tests only")]
 
 use std::collections::BTreeMap;
 use std::io;
@@ -43,11 +44,13 @@ struct MemoryFile {
 
 impl MemoryDisk {
     /// A copy of a file's bytes.
+    #[cfg(test)]
     pub(in crate::meta) fn bytes(&self, path: &Path) -> Vec<u8> {
         self.files.lock().unwrap()[path].bytes.lock().unwrap().clone()
     }
 
     /// Replaces a file's bytes directly.
+    #[cfg(test)]
     pub(in crate::meta) fn put(&self, path: &Path, bytes: Vec<u8>) {
         let file = Arc::new(MemoryFile { bytes: Mutex::new(bytes), dials: Arc::clone(&self.dials) });
         self.files.lock().unwrap().insert(path.into(), file);

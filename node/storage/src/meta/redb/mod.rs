@@ -17,6 +17,7 @@ mod fill;
 mod follow;
 mod holds;
 mod intents;
+mod operations;
 mod packing;
 mod prune;
 mod publish;
@@ -41,8 +42,10 @@ mod writing;
 mod fill_tests;
 #[cfg(test)]
 mod kept_tests;
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 pub(super) mod memory_disk;
+#[cfg(any(test, feature = "testing"))]
+pub(super) mod testing;
 #[cfg(test)]
 mod tests;
 
@@ -67,7 +70,7 @@ use super::{
     Act, AmendOutcome, Amendment, Answer, ArtifactOrder, ArtifactView, Author, BlobRow, BringOver, Candidate,
     ChooseHead, ChooseHeadOutcome, Conflict, CountedPage, Counts, DecideTag, DecideTagOutcome, DeletedManifest,
     DeletedRepository, DeletedTag, DeletedTo, Event, EventDetail, FindRepositories, LinkBlob, LinkOf, Listing,
-    ListingRange, ManifestPulls, MeshMembership, MetaError, MetaStore, MountBlob, Page, ProjectTotals, PublishManifest,
+    ListingRange, ManifestPulls, MeshMembership, MetaError, MountBlob, Page, ProjectTotals, PublishManifest,
     PublishOutcome, RecordAt, Referrer, RepositoryOrder, RepositoryView, StoredManifest, StoredProject, TagVersion,
     TagView, Taken, Topic, TopicEntry, UnlinkedBlob, Verdict, Waiting,
 };
@@ -103,16 +106,21 @@ pub struct OpenRedb {
     pub scope: TaskScope,
 }
 
-/// The embedded metadata engine, backed by one redb file.
+/// The metadata of a node, in one redb file. Cheap to clone.
+///
+/// A lookup by project or repository name sees only the project that currently has the name. Content retained for a
+/// deleted, contested or void project is not listed, counted, served, linked or changed.
 #[derive(Clone, Debug)]
-pub struct RedbMeta {
+pub struct MetaStore {
     shared: Arc<Shared>,
     queue: Queue,
     fs: Arc<dyn FileSystem>,
     sync: bool,
+    #[cfg(any(test, feature = "testing"))]
+    faults: testing::Faults,
 }
 
-impl RedbMeta {
+impl MetaStore {
     /// Opens the database, creating it if absent, and starts its writer. Blocks on the disk.
     ///
     /// # Errors
@@ -122,12 +130,12 @@ impl RedbMeta {
         Self::open_after(options, 0)
     }
 
-    /// Like [`RedbMeta::open`], as if [`MetaStore::raise_events`] were called before any other intent: new events get
+    /// Like [`MetaStore::open`], as if [`MetaStore::raise_events`] were called before any other intent: new events get
     /// positions after `last_event`. If the database does not know that event, it is an older copy, and its author
     /// begins a new incarnation.
     ///
     /// # Errors
-    /// As [`RedbMeta::open`].
+    /// As [`MetaStore::open`].
     pub fn open_after(options: OpenRedb, last_event: u64) -> Result<Self, MetaError> {
         let OpenRedb { fs, path, cache, sync, health, author, scope } = options;
         if fs.file_len(&path).map_err(|error| opening(&path, &error))?.is_none() {
@@ -137,14 +145,16 @@ impl RedbMeta {
         let shared = Arc::new(Shared::open(file, sync, cache, health, author, last_event)?);
         let queue = writer::start(Arc::clone(&shared), Arc::clone(&fs), path.clone(), scope)
             .map_err(|error| opening(&path, &error))?;
-        Ok(Self { shared, queue, fs, sync })
+        Ok(Self { shared, queue, fs, sync,
+#[cfg(any(test, feature = "testing"))]
+faults: testing::Faults::default() })
     }
 
     /// Creates a database that holds only the proof of its author's grant. The directory must exist and the file must
     /// not. Blocks on the disk.
     ///
     /// # Errors
-    /// As [`RedbMeta::open`]. A crash leaves no partial database.
+    /// As [`MetaStore::open`]. A crash leaves no partial database.
     pub fn make(fs: &dyn FileSystem, path: &Path, sync: bool, author: &Author) -> Result<(), MetaError> {
         make(fs, path, sync, author)
     }
@@ -275,507 +285,4 @@ fn check_format(found: &[u8]) -> Result<u32, MetaError> {
     }
 }
 
-impl MetaStore for RedbMeta {
-    fn setting(&self, name: &'static str) -> Answer<'_, Option<Vec<u8>>> {
-        self.read(|view| view.setting(name))
-    }
 
-    fn put_setting(&self, name: &'static str, value: Vec<u8>) -> Answer<'_, ()> {
-        self.write(move |writing| writing.tables.settings.put_raw(name.as_bytes(), &value))
-    }
-
-    fn project<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, Option<StoredProject>> {
-        self.read(|view| view.project(name))
-    }
-
-    fn create_project(&self, project: StoredProject, act: Act) -> Answer<'_, bool> {
-        self.write(move |writing| writing.create_project(&project, &act))
-    }
-
-    fn projects(&self, page: Page) -> Answer<'_, Listing<StoredProject>> {
-        self.read(|view| view.project_page(&page))
-    }
-
-    fn project_bytes<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, u64> {
-        self.read(|view| view.project_bytes(name))
-    }
-
-    fn added_bytes<'a>(&'a self, name: &'a ProjectName, sizes: &'a BTreeMap<Digest, u64>) -> Answer<'a, u64> {
-        self.read(|view| view.added_bytes(name, sizes))
-    }
-
-    fn manifest<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        reference: &'a Reference,
-    ) -> Answer<'a, Option<StoredManifest>> {
-        Box::pin(ready(self.shared.read_for_pull(|rows| rows.manifest(repository, reference)).map_err(MetaError::from)))
-    }
-
-    fn pinned_blobs<'a>(&'a self, repository: &'a RepositoryName, manifest: &'a Digest) -> Answer<'a, Vec<Digest>> {
-        self.read(|view| view.pinned_blobs(repository, manifest))
-    }
-
-    fn named_by<'a>(&'a self, repository: &'a RepositoryName, digest: &'a Digest) -> Answer<'a, Option<Digest>> {
-        self.read(|view| view.named_by(repository, digest))
-    }
-
-    fn parents_of<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        digest: &'a Digest,
-        limit: usize,
-    ) -> Answer<'a, Vec<Digest>> {
-        self.read(move |view| view.parents_of(repository, digest, limit))
-    }
-
-    fn blob<'a>(&'a self, repository: &'a RepositoryName, digest: &'a Digest) -> Answer<'a, Option<BlobRow>> {
-        Box::pin(ready(self.shared.read_for_pull(|rows| rows.blob(repository, digest)).map_err(MetaError::from)))
-    }
-
-    fn held<'a>(&'a self, digest: &'a Digest) -> Answer<'a, Option<BlobRow>> {
-        self.read(|view| view.held_row(digest))
-    }
-
-    fn all_held(&self, after: Option<Digest>, limit: usize) -> Answer<'_, Listing<(Digest, BlobRow)>> {
-        self.read(|view| view.all_held(after.as_ref(), limit))
-    }
-
-    fn blob_repositories<'a>(&'a self, digest: &'a Digest, limit: usize) -> Answer<'a, Vec<RepositoryName>> {
-        self.read(|view| view.blob_repositories(digest, limit))
-    }
-
-    fn is_in_project<'a>(&'a self, digest: &'a Digest, project: &'a ScopeId) -> Answer<'a, bool> {
-        self.read(|view| view.is_in_project(digest, project))
-    }
-
-    fn scope<'a>(&'a self, project: &'a ProjectName) -> Answer<'a, Option<ScopeId>> {
-        Box::pin(ready(self.shared.read_for_pull(|rows| rows.scope(project)).map_err(MetaError::from)))
-    }
-
-    fn holds_manifest<'a>(&'a self, at: &'a LinkOf, digest: &'a Digest) -> Answer<'a, bool> {
-        self.read(|view| view.holds_manifest(at, digest))
-    }
-
-    fn tags<'a>(&'a self, repository: &'a RepositoryName, page: Page) -> Answer<'a, Option<Listing<Tag>>> {
-        self.read(|view| view.tag_page(repository, &page))
-    }
-
-    fn tag_history<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        tag: &'a Tag,
-        limit: usize,
-    ) -> Answer<'a, Vec<TagVersion>> {
-        self.read(|view| view.tag_history(repository, tag, limit))
-    }
-
-    fn tags_ever<'a>(&'a self, repository: &'a RepositoryName, page: Page) -> Answer<'a, Listing<Tag>> {
-        self.read(|view| view.tags_ever(repository, &page))
-    }
-
-    fn repositories(&self, page: Page) -> Answer<'_, Listing<RepositoryName>> {
-        self.read(|view| view.repository_page(&page))
-    }
-
-    fn referrers<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        subject: &'a Digest,
-        artifact_type: Option<&'a MediaType>,
-        page: Page,
-    ) -> Answer<'a, Listing<Referrer>> {
-        self.read(|view| view.referrer_page(repository, subject, artifact_type, &page))
-    }
-
-    fn referring<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        subject: &'a Digest,
-        page: Page,
-    ) -> Answer<'a, Listing<Digest>> {
-        self.read(|view| view.referring_page(repository, subject, &page))
-    }
-
-    fn link_blob(&self, link: LinkBlob) -> Answer<'_, bool> {
-        self.write(move |writing| writing.link_blob(&link))
-    }
-
-    fn mount_blob(&self, mount: MountBlob) -> Answer<'_, Option<BlobRow>> {
-        self.write(move |writing| writing.mount_blob(&mount))
-    }
-
-    fn publish_manifest(&self, publish: PublishManifest) -> Answer<'_, PublishOutcome> {
-        let weight = publish.bytes.len();
-        Box::pin(self.queue.write(weight, move |writing| writing.publish_manifest(&publish)))
-    }
-
-    fn absent_manifests(
-        &self,
-        after: Option<(RepositoryName, Digest)>,
-        limit: usize,
-    ) -> Answer<'_, Listing<(RepositoryName, Digest)>> {
-        self.read(|view| view.absent_page(after.as_ref(), limit))
-    }
-
-    fn absent_manifest<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        reference: &'a Reference,
-    ) -> Answer<'a, Option<Digest>> {
-        self.read(|view| view.absent_manifest(repository, reference))
-    }
-
-    fn receive_manifest(&self, publish: PublishManifest) -> Answer<'_, bool> {
-        let weight = publish.bytes.len();
-        Box::pin(self.queue.write(weight, move |writing| writing.receive_manifest(&publish)))
-    }
-
-    fn bring_over(&self, bring: BringOver) -> Answer<'_, bool> {
-        self.write(move |writing| writing.bring_over(&bring))
-    }
-
-    fn pinned_by<'a>(&'a self, repository: &'a RepositoryName, blob: &'a Digest) -> Answer<'a, Option<Digest>> {
-        self.read(|view| view.pinned_by(repository, blob))
-    }
-
-    fn pins_of<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        blob: &'a Digest,
-        limit: usize,
-    ) -> Answer<'a, Vec<Digest>> {
-        self.read(move |view| view.pins_of(repository, blob, limit))
-    }
-
-    fn delete_tag<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        tag: &'a Tag,
-        due: Timestamp,
-        act: Act,
-    ) -> Answer<'a, DeletedTag> {
-        let (repository, tag) = (repository.clone(), tag.clone());
-        self.write(move |writing| writing.delete_tag(&repository, &tag, due, &act))
-    }
-
-    fn delete_manifest<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        digest: &'a Digest,
-        due: Timestamp,
-        act: Act,
-    ) -> Answer<'a, DeletedManifest> {
-        let (repository, digest) = (repository.clone(), *digest);
-        self.write(move |writing| writing.delete_manifest(&repository, &digest, due, &act))
-    }
-
-    fn unlink_blob<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        digest: &'a Digest,
-        due: Timestamp,
-        act: Act,
-    ) -> Answer<'a, UnlinkedBlob> {
-        let (repository, digest) = (repository.clone(), *digest);
-        self.write(move |writing| writing.unlink_blob(&repository, &digest, due, &act))
-    }
-
-    fn hold_blob<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        digest: &'a Digest,
-        until: Timestamp,
-        extend: Timestamp,
-    ) -> Answer<'a, Option<BlobRow>> {
-        match self.shared.view().and_then(|view| view.hold(repository, digest, until)) {
-            Ok(Hold::Known(answer)) => Box::pin(ready(Ok(answer))),
-            Ok(Hold::Extend) => {
-                let (repository, digest) = (repository.clone(), *digest);
-                self.write(move |writing| writing.hold_blob(&repository, &digest, until, extend))
-            }
-            Err(failure) => Box::pin(ready(Err(failure.into()))),
-        }
-    }
-
-    fn candidates(&self, now: Timestamp, after: Option<Candidate>, limit: usize) -> Answer<'_, Vec<Candidate>> {
-        self.read(|view| view.due(now, after.as_ref(), limit))
-    }
-
-    fn judge<'a>(&'a self, candidate: &'a Candidate, now: Timestamp) -> Answer<'a, Verdict> {
-        self.read(|view| view.verdict(candidate, now))
-    }
-
-    fn collect<'a>(&'a self, candidate: &'a Candidate, now: Timestamp) -> Answer<'a, Verdict> {
-        let candidate = candidate.clone();
-        self.write(move |writing| writing.collect(&candidate, now))
-    }
-
-    fn untagged<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        after: Option<Digest>,
-        limit: usize,
-    ) -> Answer<'a, Listing<(Digest, Timestamp)>> {
-        self.read(|view| view.untagged(repository, after.as_ref(), limit))
-    }
-
-    fn delete_untagged<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        digest: &'a Digest,
-        pushed: Timestamp,
-        due: Timestamp,
-        act: Act,
-    ) -> Answer<'a, bool> {
-        let (repository, digest) = (repository.clone(), *digest);
-        self.write(move |writing| writing.delete_untagged(&repository, &digest, pushed, due, &act))
-    }
-
-    fn expire_images(&self, expire: super::ExpireImages) -> Answer<'_, Vec<Digest>> {
-        self.write(move |writing| writing.expire_images(&expire))
-    }
-
-    fn end_keep<'a>(&'a self, digest: &'a Digest, until: Timestamp) -> Answer<'a, bool> {
-        let digest = *digest;
-        self.write(move |writing| writing.end_keep(&digest, until))
-    }
-
-    fn waiting(&self, now: Timestamp, limit: usize) -> Answer<'_, Waiting> {
-        self.read(|view| view.all()?.waiting(now, limit))
-    }
-
-    fn quarantine<'a>(&'a self, digest: &'a Digest, act: Act) -> Answer<'a, ()> {
-        let digest = *digest;
-        self.write(move |writing| writing.quarantine(&digest, &act))
-    }
-
-    fn outbox(&self, limit: usize) -> Answer<'_, Vec<Event>> {
-        self.read(|view| view.events(limit))
-    }
-
-    fn raise_events(&self, at_least: u64) -> Answer<'_, ()> {
-        self.write(move |writing| {
-            writing.raise_events(at_least);
-            Ok(())
-        })
-    }
-
-    fn acknowledge(&self, seq: u64) -> Answer<'_, ()> {
-        self.write(move |writing| writing.tables.outbox.remove_through(&tables::position(seq)))
-    }
-
-    fn entries(&self, after: u64, limit: usize) -> Answer<'_, Vec<TopicEntry>> {
-        self.read(|view| view.entries_since(after, limit))
-    }
-
-    fn amend(&self, amend: Amendment) -> Answer<'_, AmendOutcome> {
-        self.write(move |writing| writing.amend(&amend))
-    }
-
-    fn local(&self, name: String) -> Answer<'_, Option<Vec<u8>>> {
-        self.read(|view| view.local(&name))
-    }
-
-    fn put_locals(&self, values: Vec<(String, Option<Vec<u8>>)>) -> Answer<'_, ()> {
-        self.write(move |writing| writing.put_locals(&values))
-    }
-
-    fn locals(&self, beginning: String) -> Answer<'_, Vec<(String, Vec<u8>)>> {
-        self.read(|view| view.locals(&beginning))
-    }
-
-    fn take_in(&self, heard: Vec<StoredRecord>, due: Timestamp) -> Answer<'_, Taken> {
-        let value = |held: &StoredRecord| held.value.as_ref().map_or(0, |value| value.len());
-        let weight = heard.iter().map(|held| held.record.as_bytes().len() + value(held)).sum();
-        Box::pin(self.queue.write(weight, move |writing| writing.take_in(&heard, due)))
-    }
-
-    fn conflicts(&self, limit: usize) -> Answer<'_, Vec<Conflict>> {
-        self.read(|view| view.conflicts(limit))
-    }
-
-    fn decide_tag(&self, decide: DecideTag) -> Answer<'_, DecideTagOutcome> {
-        self.write(move |writing| writing.decide_tag(&decide))
-    }
-
-    fn choose_head(&self, choose: ChooseHead) -> Answer<'_, ChooseHeadOutcome> {
-        self.write(move |writing| writing.choose_head(&choose))
-    }
-
-    fn deleted_manifest<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        digest: &'a Digest,
-    ) -> Answer<'a, Option<MediaType>> {
-        self.read(|view| view.deleted_manifest(repository, digest))
-    }
-
-    fn membership(&self) -> Arc<MeshMembership> {
-        self.shared.author.membership()
-    }
-
-    fn adopt(&self, membership: MeshMembership) {
-        self.shared.author.adopt(membership);
-        self.shared.commits.send_modify(|commits| *commits += 1);
-    }
-
-    fn author(&self) -> NodeKey {
-        self.shared.author.key()
-    }
-
-    fn sign(&self, context: &'static str, statement: &[u8]) -> protocol::identity::Signature {
-        self.shared.author.secret().sign(&blake3::derive_key(context, statement))
-    }
-
-    fn sealer(&self) -> Sealer {
-        Sealer::of(self.shared.author.secret())
-    }
-
-    fn trust(&self) -> Arc<MeshTrust> {
-        self.shared.trust()
-    }
-
-    fn testify(
-        &self,
-        topic: Topic,
-        value: Option<Vec<u8>>,
-        due: Timestamp,
-        act: Act,
-        tell: Option<EventDetail>,
-    ) -> Answer<'_, RecordId> {
-        Box::pin(self.queue.write(value.as_ref().map_or(0, Vec::len), move |writing| {
-            let id = writing.testify(topic.clone(), value.clone(), None, due, &act)?;
-            tell.iter().try_for_each(|what| writing.tell(&act, what.clone()))?;
-            Ok(id)
-        }))
-    }
-
-    fn restate(
-        &self,
-        topic: Topic,
-        value: Option<Vec<u8>>,
-        prev: Vec<RecordId>,
-        due: Timestamp,
-        act: Act,
-    ) -> Answer<'_, Option<RecordId>> {
-        Box::pin(self.queue.write(value.as_ref().map_or(0, Vec::len), move |writing| {
-            if !writing.is_head(&topic, prev.first())? {
-                return Ok(None);
-            }
-            writing.testify(topic.clone(), value.clone(), Some(&prev), due, &act).map(Some)
-        }))
-    }
-
-    fn set_back(&self, now: Timestamp) -> Answer<'_, bool> {
-        Box::pin(self.queue.write(0, move |writing| Ok(writing.author.set_back(&mut writing.pen, now))))
-    }
-
-    fn commits(&self) -> watch::Receiver<u64> {
-        self.shared.commits.subscribe()
-    }
-
-    fn kept(&self, after: u64, limit: usize) -> Answer<'_, (Vec<StoredRecord>, u64)> {
-        self.read(|view| view.arrived(after, limit))
-    }
-
-    fn held_records(&self, ids: Vec<RecordId>) -> Answer<'_, Vec<StoredRecord>> {
-        self.read(|view| view.held_records(&ids))
-    }
-
-    fn scopes(&self) -> Answer<'_, Vec<(ProjectName, ScopeId)>> {
-        self.read(View::scopes)
-    }
-
-    fn records(&self, after: Option<RecordAt>, limit: usize) -> Answer<'_, Listing<StoredRecord>> {
-        self.read(|view| view.record_page(after.as_ref(), limit))
-    }
-
-    fn heads<'a>(&'a self, topic: &'a Topic) -> Answer<'a, Vec<StoredRecord>> {
-        self.read(|view| view.heads(topic))
-    }
-
-    fn repository<'a>(&'a self, name: &'a RepositoryName) -> Answer<'a, Option<RepositoryView>> {
-        self.read(|view| view.repository(name))
-    }
-
-    fn repository_by_id(&self, id: u32) -> Answer<'_, Option<RepositoryView>> {
-        self.read(|view| view.repository_by_id(id))
-    }
-
-    fn describe_repository<'a>(&'a self, name: &'a RepositoryName, description: String, act: Act) -> Answer<'a, bool> {
-        let name = name.clone();
-        self.write(move |writing| writing.describe_repository(&name, &description, &act))
-    }
-
-    fn delete_repository<'a>(
-        &'a self,
-        name: &'a RepositoryName,
-        (from, most): (&'a DeletedTo, usize),
-        due: Timestamp,
-        act: Act,
-    ) -> Answer<'a, DeletedRepository> {
-        let (name, from) = (name.clone(), from.clone());
-        self.write(move |writing| writing.delete_repository(&name, (&from, most), due, &act))
-    }
-
-    fn shown_repositories<'a>(
-        &'a self,
-        project: Option<&'a ProjectName>,
-        order: RepositoryOrder,
-        slice: ListingRange,
-    ) -> Answer<'a, CountedPage<RepositoryView>> {
-        self.read(|view| view.shown_repositories(project, order, slice))
-    }
-
-    fn find_repositories(&self, find: FindRepositories) -> Answer<'_, CountedPage<RepositoryView>> {
-        self.read(|view| view.find_repositories(&find))
-    }
-
-    fn artifacts<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        order: ArtifactOrder,
-        slice: ListingRange,
-    ) -> Answer<'a, Option<CountedPage<ArtifactView>>> {
-        self.read(|view| view.artifacts(repository, order, slice))
-    }
-
-    fn artifact<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        reference: &'a Reference,
-    ) -> Answer<'a, Option<ArtifactView>> {
-        self.read(|view| view.artifact(repository, reference))
-    }
-
-    fn tags_of<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        digest: &'a Digest,
-        limit: usize,
-    ) -> Answer<'a, Vec<TagView>> {
-        self.read(|view| view.tags_naming(repository, digest, limit))
-    }
-
-    fn shown_tags<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        slice: ListingRange,
-    ) -> Answer<'a, Option<CountedPage<TagView>>> {
-        self.read(|view| view.shown_tags(repository, slice))
-    }
-
-    fn project_totals<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, ProjectTotals> {
-        self.read(|view| view.project_totals(name))
-    }
-
-    fn note_pulls(&self, pulls: Vec<ManifestPulls>) -> Answer<'_, ()> {
-        // The rows of each pull may be in separate pages.
-        Box::pin(self.queue.write(pulls.len() * 4096, move |writing| writing.note_pulls(&pulls)))
-    }
-
-    fn counts(&self) -> Answer<'_, Counts> {
-        self.read(View::counts)
-    }
-}

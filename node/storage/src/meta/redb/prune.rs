@@ -8,7 +8,7 @@ use super::writing::Writing;
 use crate::meta::prune::{PruneBlobs, PrunedBlobs};
 
 impl Writing<'_> {
-    /// See [`crate::meta::RemoteManifests::prune_blobs`].
+    /// See [`crate::meta::MetaStore::prune_blobs`].
     pub(super) fn prune_blobs(&mut self, prune: &PruneBlobs) -> Result<PrunedBlobs, Failure> {
         let (mut pruned, mut changed) = (PrunedBlobs::new(), BTreeSet::new());
         let named = self.tables.named(&prune.repository)?.filter(|(scope, _)| *scope == prune.project);

@@ -1,4 +1,4 @@
-//! The rows of remote manifests ([`crate::meta::RemoteManifests`]), derived from their records.
+//! The rows of remote manifests, derived from their records.
 //!
 //! A site has them for every image of its projects, so they are few and small: one in `absent`, one in the artifact
 //! listing or among the referrers, and the [`super::claims`]. The row in `absent` is empty while no record describes
@@ -15,7 +15,7 @@ use protocol::{Digest, RepositoryName, Timestamp};
 use redb::ReadableTable;
 use serde::{Deserialize, Serialize};
 
-use super::RedbMeta;
+use super::MetaStore;
 use super::claims::manifest_value;
 use super::failure::Failure;
 use super::records::{Library, NumberRow};
@@ -24,7 +24,7 @@ use super::writing::Writing;
 use crate::meta::prune::{PruneBlobs, PrunedBlobs};
 use crate::meta::remote::{attached_to, recorded_size};
 use crate::meta::rows::{self, ManifestRow, TagRow};
-use crate::meta::{Answer, ImageChanges, Listing, ManifestLocation, RecordedBlob, Referrer, RemoteManifests};
+use crate::meta::{Answer, ImageChanges, Listing, ManifestLocation, RecordedBlob, Referrer};
 
 /// The key of the number of remote manifests, in the table of totals.
 const REMOTE_COUNT: &[u8] = b"remote manifests";
@@ -407,8 +407,9 @@ impl Writing<'_> {
     }
 }
 
-impl RemoteManifests for RedbMeta {
-    fn manifests_in<'a>(
+impl MetaStore {
+/// A repository's manifests in one location, by digest.
+    pub fn manifests_in<'a>(
         &'a self,
         repository: &'a RepositoryName,
         location: ManifestLocation,
@@ -423,11 +424,15 @@ impl RemoteManifests for RedbMeta {
         })
     }
 
-    fn remote_count(&self) -> Answer<'_, u64> {
+/// The number of remote manifests in all projects. Costs no scan.
+    pub fn remote_count(&self) -> Answer<'_, u64> {
         self.read(View::remote_count)
     }
 
-    fn wanted_manifests(
+/// Lists the remote manifests that every site fetches proactively, by repository and digest: referrers, children
+    /// and cosign attachments of a stored manifest; this node's own pushes; those whose bytes are on this disk for
+    /// another reason; and one for each blob that arrived here without a manifest that pins it.
+    pub fn wanted_manifests(
         &self,
         after: Option<(RepositoryName, Digest)>,
         limit: usize,
@@ -435,7 +440,8 @@ impl RemoteManifests for RedbMeta {
         self.read(|view| view.page_by_name(&view.wanted()?, after.as_ref(), limit))
     }
 
-    fn recorded_blob<'a>(
+/// A blob that the record of a remote manifest of this repository names.
+    pub fn recorded_blob<'a>(
         &'a self,
         repository: &'a RepositoryName,
         blob: &'a Digest,
@@ -448,15 +454,21 @@ impl RemoteManifests for RedbMeta {
         })
     }
 
-    fn holders_in<'a>(&'a self, project: &'a ScopeId, digest: &'a Digest) -> Answer<'a, BTreeSet<RepositoryName>> {
+/// Lists the repositories of a project that hold bytes as a blob or a manifest, even if the project has lost its
+    /// name.
+    pub fn holders_in<'a>(&'a self, project: &'a ScopeId, digest: &'a Digest) -> Answer<'a, BTreeSet<RepositoryName>> {
         self.read(|view| view.holders_in(project, digest))
     }
 
-    fn prune_blobs(&self, prune: PruneBlobs) -> Answer<'_, PrunedBlobs> {
+/// Unlinks blobs that live manifests name, in one transaction with an event: see [`super::prune`]. Bytes that nobody
+    /// holds any more become a GC candidate that is due at once.
+    pub fn prune_blobs(&self, prune: PruneBlobs) -> Answer<'_, PrunedBlobs> {
         self.write(move |writing| writing.prune_blobs(&prune))
     }
 
-    fn take_image_changes(&self) -> ImageChanges {
+/// The images that gained or lost a stored part since the last call. Kept in memory, for one caller.
+    pub fn take_image_changes(&self) -> ImageChanges {
         std::mem::take(&mut *self.shared.images.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
+

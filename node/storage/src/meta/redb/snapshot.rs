@@ -21,7 +21,7 @@ use redb::{ReadTransaction, ReadableTable as _};
 
 use self::file::{ChainRows, ChangeWriter, CheckedFile};
 use super::failure::Failure;
-use super::{RedbMeta, opening, tables};
+use super::{MetaStore, opening, tables};
 use crate::meta::MetaError;
 
 pub use folder::SnapshotFolder;
@@ -37,7 +37,7 @@ const MERGE_AT: u64 = 3;
 /// The database file is about this many times as large as a file with all its rows.
 const SHRINKS_BY: u64 = 4;
 
-impl RedbMeta {
+impl MetaStore {
     /// Ensures that the newest snapshot in `dir` is intact and holds the last committed state, and removes all but
     /// `keep` snapshots. Blocks on the disk; the pages of that state are not reused meanwhile.
     ///

@@ -17,7 +17,7 @@ use protocol::{ContentRoot, Digest, ProjectName, RepositoryName, Timestamp};
 
 use super::memory_disk::MemoryDisk;
 use super::records::{self, NumberRow};
-use super::{OpenRedb, RedbMeta, SnapshotFolder};
+use super::{OpenRedb, MetaStore, SnapshotFolder};
 use crate::Health;
 use crate::meta::{Act, Author, LinkBlob, MetaError, MetaStore, PublishOutcome, StoredProject};
 use ground::workers::TaskScope;
@@ -31,7 +31,7 @@ fn author() -> Author {
 }
 
 struct Node {
-    meta: RedbMeta,
+    meta: MetaStore,
     health: Health,
     scope: TaskScope,
 }
@@ -52,7 +52,7 @@ impl Node {
             author: author(),
             scope: scope.clone(),
         };
-        Ok(Self { meta: RedbMeta::open(options)?, health, scope })
+        Ok(Self { meta: MetaStore::open(options)?, health, scope })
     }
 
     /// Opens a node and creates the project that [`link`] uses.
@@ -464,7 +464,7 @@ async fn a_file_put_back_from_before_the_audit_log_begins_a_new_incarnation() {
             author: author(),
             scope: scope.clone(),
         };
-        let node = Node { meta: RedbMeta::open_after(options, last_event).unwrap(), health, scope };
+        let node = Node { meta: MetaStore::open_after(options, last_event).unwrap(), health, scope };
         make(&node, &format!("p{last_event}{same}")).await;
         let told = positions(&node).await;
         let [.., before, last] = &told[..] else { panic!("{told:?}") };
@@ -490,7 +490,7 @@ async fn records_of_another_node_are_not_gone_on_with() {
         author: Author::root(secret, Arc::new(ground::world::RealEntropy)),
         scope: TaskScope::new(),
     };
-    match RedbMeta::open(options).map(|_| ()) {
+    match MetaStore::open(options).map(|_| ()) {
         Err(MetaError::Engine(why)) => assert!(why.contains("from the same node"), "{why}"),
         other => panic!("{other:?}"),
     }

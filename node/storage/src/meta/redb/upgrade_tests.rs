@@ -8,7 +8,7 @@ use protocol::{Reference, RepositoryName};
 
 use super::super::memory_disk::MemoryDisk;
 use super::super::tables::{FORMAT_SETTING, View};
-use super::super::{OpenRedb, RedbMeta};
+use super::super::{OpenRedb, MetaStore};
 use super::*;
 use crate::Health;
 use crate::meta::contract::{Site, act, at, blob, manifest, needed, repository, tag};
@@ -17,7 +17,7 @@ use ground::workers::TaskScope;
 
 const PATH: &str = "/data/meta.redb";
 
-fn open(disk: &MemoryDisk) -> (Site, RedbMeta, TaskScope) {
+fn open(disk: &MemoryDisk) -> (Site, MetaStore, TaskScope) {
     let scope = TaskScope::new();
     let options = OpenRedb {
         fs: Arc::new(disk.clone()),
@@ -28,7 +28,7 @@ fn open(disk: &MemoryDisk) -> (Site, RedbMeta, TaskScope) {
         author: tests_author(),
         scope: scope.clone(),
     };
-    let meta = RedbMeta::open(options).unwrap();
+    let meta = MetaStore::open(options).unwrap();
     (Site { meta: Arc::new(meta.clone()) }, meta, scope)
 }
 
@@ -48,7 +48,7 @@ impl OldKey {
 }
 
 /// Writes everything as the first released program did, where projects of one name shared their rows.
-fn age(meta: &RedbMeta) {
+fn age(meta: &MetaStore) {
     let transaction = meta.shared.begin_write().unwrap();
     let mut writing = Writing::begin(&transaction, &meta.shared.author, meta.shared.trust()).unwrap();
     let names: BTreeMap<Vec<u8>, Vec<u8>> = {
@@ -79,7 +79,7 @@ fn age(meta: &RedbMeta) {
     transaction.commit().unwrap();
 }
 
-async fn told(meta: &dyn MetaStore, name: &str) -> Vec<String> {
+async fn told(meta: &MetaStore, name: &str) -> Vec<String> {
     let (name, whole) = (repository(name), crate::meta::ListingRange { offset: 0, limit: 99 });
     vec![
         format!("{:?}", meta.repository(&name).await.unwrap()),

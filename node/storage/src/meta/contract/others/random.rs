@@ -1,8 +1,9 @@
-//! Random histories across other sites and both engines. The engines must agree, rows must match the records, and the
+//! Random histories across other sites. Rows must match the records, and the
 //! embedded engine's stored view must equal the view computed from all records.
 
 use proptest::prelude::*;
 use protocol::ledger::Ledger;
+use crate::meta::redb::memory_disk::MemoryDisk;
 use protocol::record::governed::Member;
 use protocol::record::value::{ManifestValue, ProjectSettings, TagMode, Value};
 use protocol::record::{RecordKey, RecordKind, ScopeId, StoredRecord};
@@ -205,7 +206,7 @@ fn member(role: u32) -> Member {
 }
 
 /// Amends the current entries.
-async fn amend(meta: &dyn MetaStore, now: u64, write: impl FnOnce(Option<ScopeId>) -> Option<Write>) -> String {
+async fn amend(meta: &MetaStore, now: u64, write: impl FnOnce(Option<ScopeId>) -> Option<Write>) -> String {
     let entries = meta.entries(0, 9999).await.unwrap();
     let means_p =
         |entry: &&TopicEntry| matches!(&entry.value, Some(Value::Project(project)) if project.name.as_str() == "p");
@@ -219,7 +220,7 @@ async fn amend(meta: &dyn MetaStore, now: u64, write: impl FnOnce(Option<ScopeId
     )
 }
 
-async fn ask(meta: &dyn MetaStore, step: Here, now: u64) -> String {
+async fn ask(meta: &MetaStore, step: Here, now: u64) -> String {
     let told = match step {
         Here::Push(repo, what, tags) => {
             let mut push = manifest(REPOSITORIES[repo], NAMES[what]);
@@ -262,7 +263,7 @@ async fn ask(meta: &dyn MetaStore, step: Here, now: u64) -> String {
 
 /// Returns a repository's listings, without the ids and times that depend on the order in which an engine reads the
 /// records of one batch.
-async fn shelf(meta: &dyn MetaStore, name: &RepositoryName) -> Vec<String> {
+async fn shelf(meta: &MetaStore, name: &RepositoryName) -> Vec<String> {
     let whole = ListingRange { offset: 0, limit: 99 };
     let view = meta.repository(name).await.unwrap();
     let mut told =
@@ -285,7 +286,7 @@ async fn shelf(meta: &dyn MetaStore, name: &RepositoryName) -> Vec<String> {
 }
 
 /// Returns the engine's observable state.
-async fn state(meta: &dyn MetaStore) -> Vec<String> {
+async fn state(meta: &MetaStore) -> Vec<String> {
     let mut told = Vec::new();
     for name in REPOSITORIES.map(repository) {
         told.push(format!("{:?}", meta.project(&name.project()).await));
@@ -322,36 +323,22 @@ fn sorted(mut taken: Taken) -> Taken {
     taken
 }
 
-/// Runs a history on both engines. After each step they must agree with each other and with the records.
-async fn both_tell_the_same(steps: &[Step]) {
-    let (memory, redb) = (Site::memory().meta, Site::redb_engine());
-    let mut others = Others::new();
+/// Runs a history. After each step the rows must agree with the records, and in the end with those after a restart.
+async fn check_history(steps: &[Step]) {
+    let (disk, mut others) = (MemoryDisk::default(), Others::new());
+    let meta = &MetaStore::on(disk.clone());
     for (now, step) in (2..).zip(steps) {
-        if let Step::There(step) = *step {
-            apply(&mut others, step, now);
+        match *step {
+            Step::There(step) => apply(&mut others, step, now),
+            Step::Here(step) => drop(ask(meta, step, now).await),
+            Step::Meet(who) => drop(meet(meta, others.ledger(who)).await),
+            Step::Part(who, seed) => drop(hear(meta, part(others.ledger(who), seed)).await),
         }
-        let mut told = Vec::new();
-        for meta in [&*memory, &redb as &dyn MetaStore] {
-            let answer = match *step {
-                Step::There(_) => String::new(),
-                Step::Here(step) => ask(meta, step, now).await,
-                Step::Meet(who) => {
-                    let mut ledger = others.ledger(who).clone();
-                    let taken = format!("{:?}", sorted(meet(meta, &mut ledger).await));
-                    if told.len() == 1 {
-                        *others.ledger(who) = ledger;
-                    }
-                    taken
-                }
-                Step::Part(who, seed) => format!("{:?}", sorted(hear(meta, part(others.ledger(who), seed)).await)),
-            };
-            told.push((answer, state(meta).await));
-            let report = rows_follow_records(meta).await.unwrap();
-            assert_eq!(report.differences, [""; 0], "after {step:?}");
-        }
-        assert_eq!(told[0], told[1], "after {step:?}");
-        redb.kept_is_from_scratch();
+        let report = rows_follow_records(meta).await.unwrap();
+        assert_eq!(report.differences, [""; 0], "after {step:?}");
+        meta.kept_is_from_scratch();
     }
+    assert_eq!(state(meta).await, state(&MetaStore::copy_of(&disk)).await);
 }
 
 proptest! {
@@ -360,13 +347,13 @@ proptest! {
     #[test]
     fn rows_follow_the_records_of_all(steps in prop::collection::vec(step(), 1..60)) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        runtime.block_on(both_tell_the_same(&steps));
+        runtime.block_on(check_history(&steps));
     }
 }
 
 #[tokio::test]
 async fn a_project_that_is_opened_again_is_as_the_records_say() {
-    both_tell_the_same(&[Here::Project(false), Here::Push(0, 0, false), Here::Close, Here::Reopen].map(Step::Here))
+    check_history(&[Here::Project(false), Here::Push(0, 0, false), Here::Close, Here::Reopen].map(Step::Here))
         .await;
 }
 
@@ -381,5 +368,5 @@ async fn a_manifest_that_another_names_from_now_on_stays_though_it_is_deleted() 
         Step::There(There::Delete(0, 0, 1)),
         Step::Meet(0),
     ];
-    both_tell_the_same(&steps).await;
+    check_history(&steps).await;
 }

@@ -23,7 +23,7 @@ type Content = BTreeMap<String, BTreeMap<Vec<u8>, Vec<u8>>>;
 
 struct Site {
     disk: SimDisk,
-    meta: RedbMeta,
+    meta: MetaStore,
     scope: TaskScope,
 }
 
@@ -33,7 +33,7 @@ impl Site {
         let (fs, path, health, author) = (disk.file_system(), "/meta.redb".into(), Health::new(), tests_author());
         fs.create_dir_all(Path::new(DIR)).unwrap();
         let options = OpenRedb { fs, path, cache: 1 << 20, sync: true, health, author, scope: scope.clone() };
-        let site = Self { disk, meta: RedbMeta::open(options).unwrap(), scope };
+        let site = Self { disk, meta: MetaStore::open(options).unwrap(), scope };
         site.change((0..count).map(|key| (key, Some(key)))).await;
         site
     }

@@ -4,22 +4,22 @@ use redb::{ReadableTableMetadata as _, TableHandle as _};
 
 use super::{Arc, Author, Health, MemoryDisk, NodeSecret, OpenRedb, PATH, TaskScope};
 use crate::meta::contract::{Site, act, at, manifest, needed, tag};
-use crate::meta::redb::{RedbMeta, tables};
-use crate::meta::{MeshMembership, MetaStore as _, tests_author};
+use crate::meta::redb::{MetaStore, tables};
+use crate::meta::{MeshMembership, MetaStore, tests_author};
 
 const PUSHES: u64 = 520;
 
 /// Bytes of pages per push. The row `growth` of the benchmark has the figure for a whole node.
 const BUDGET: u64 = 3600;
 
-fn other_site() -> RedbMeta {
+fn other_site() -> MetaStore {
     let membership = MeshMembership::clone(&tests_author().membership());
     let author = Author::new(NodeSecret::from_seed([8; 32]), membership, Arc::new(ground::world::RealEntropy));
     let (fs, health, scope) = (Arc::new(MemoryDisk::default()), Health::new(), TaskScope::new());
-    RedbMeta::open(OpenRedb { fs, path: PATH.into(), cache: 1 << 24, sync: true, health, author, scope }).unwrap()
+    MetaStore::open(OpenRedb { fs, path: PATH.into(), cache: 1 << 24, sync: true, health, author, scope }).unwrap()
 }
 
-fn bytes_of_tables(meta: &RedbMeta) -> Vec<(&'static str, u64, u64)> {
+fn bytes_of_tables(meta: &MetaStore) -> Vec<(&'static str, u64, u64)> {
     let state = meta.shared.begin_read().unwrap();
     let of_table = |table: &'static tables::Definition| {
         let stats = state.open_table(*table).unwrap().stats().unwrap();
@@ -30,7 +30,7 @@ fn bytes_of_tables(meta: &RedbMeta) -> Vec<(&'static str, u64, u64)> {
 
 #[tokio::test]
 async fn a_push_at_another_site_stays_within_its_budget() {
-    let (hub, edge) = (Site::redb(), other_site());
+    let (hub, edge) = (Site::new(), other_site());
     hub.project("app").await;
     let layers: Vec<String> = (0..10).map(|number| format!("layer {number}")).collect();
     for layer in &layers {

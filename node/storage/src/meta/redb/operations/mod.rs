@@ -1,0 +1,8 @@
+//! The operations of [`super::MetaStore`], by subject. Each is one transaction or one read.
+
+mod blobs;
+mod listings;
+mod locals;
+mod manifests;
+mod projects;
+mod records;
