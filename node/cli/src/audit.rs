@@ -289,7 +289,7 @@ mod tests {
         let (connection, client) = canned(&[(200, &acts((101..=200).rev())), (200, &acts((2..=101).rev()))]);
         let found = List { limit: 150, ..List::default() }.ask(&connection).unwrap();
         assert_eq!((found.len(), found[149].id), (150, 51));
-        let asked = client.asked.lock().unwrap().clone();
+        let asked = client.asked.lock().clone();
         assert_eq!(asked[1], "GET /api/v2.0/auditlog-exts?q=&page=2&page_size=100");
         assert!(rows(&found[..2]).contains("pull artifact  p/a:1  done"), "{}", rows(&found[..2]));
     }

@@ -19,8 +19,8 @@ impl OutboundHttp for Canned {
     fn request<'a>(&'a self, _: &'a Destination, request: Request<Bytes>, _: OutboundLimits) -> Answered<'a> {
         let body = String::from_utf8_lossy(request.body()).into_owned();
         let line = format!("{} {} {body}", request.method(), request.uri());
-        self.asked.lock().unwrap().push(line.trim_end().into());
-        let (status, body) = self.answers.lock().unwrap().remove(0);
+        self.asked.lock().push(line.trim_end().into());
+        let (status, body) = self.answers.lock().remove(0);
         Box::pin(async move { Ok(Response::builder().status(status).body(body.into()).unwrap()) })
     }
 }
@@ -28,7 +28,7 @@ impl OutboundHttp for Canned {
 /// Returns a connection that gives these responses.
 pub(crate) fn canned(answers: &[(u16, &str)]) -> (Connection, Canned) {
     let client = Canned::default();
-    *client.answers.lock().unwrap() = answers.iter().map(|(status, body)| (*status, (*body).into())).collect();
+    *client.answers.lock() = answers.iter().map(|(status, body)| (*status, (*body).into())).collect();
     let to = Destination::Socket("portolan.sock".into());
     (Connection::with(Box::new(client.clone()), to, None).unwrap(), client)
 }
@@ -135,5 +135,5 @@ fn what_sites_do_not_forward_is_not_done_at_another_site_than_the_named_one() {
     assert_eq!(connection.get::<Value>("/v2/a/b/tags/list").unwrap_err().code, Code::Usage);
     let streamed = connection.stream("/api/v2.0/mesh/bundles", "application/json", mpsc::channel(1).1, None);
     assert_eq!(connection.run(streamed).unwrap_err().code, Code::Usage);
-    assert!(client.asked.lock().unwrap().is_empty());
+    assert!(client.asked.lock().is_empty());
 }

@@ -351,7 +351,7 @@ mod tests {
         let (node, client) = canned(&[(201, "")]);
         copy(&node, "team/a/b:v1", "other/c").unwrap();
         assert_eq!(
-            client.asked.lock().unwrap()[0],
+            client.asked.lock()[0],
             "POST /api/v2.0/projects/other/repositories/c/artifacts?from=team%2Fa%2Fb%3Av1"
         );
         assert_eq!(copy(&node, "team/a", "other/c").unwrap_err().code, Code::Usage);
@@ -366,7 +366,7 @@ mod tests {
         let (node, client) = canned(&[(200, &artifacts), (200, page), (200, end), (200, &more), (404, "{}")]);
         let listed: Vec<_> = tags(&node, "team/x").unwrap().0.iter().map(|tag| tag.name.clone()).collect();
         assert_eq!(listed, ["a", "b", "c"]);
-        let asked = client.asked.lock().unwrap().clone();
+        let asked = client.asked.lock().clone();
         assert_eq!(asked[2], "GET /v2/team/x/tags/list?n=1000&last=d");
         assert!(asked[3].starts_with("GET /api/v2.0/projects/team/repositories/x/artifacts/b/tags?"));
         assert_eq!(asked.len(), 5);
@@ -381,12 +381,12 @@ mod tests {
         let (project, own, all) = (r#"{"project_id":4}"#, r#"[{"id":1,"name":"new"}]"#, r#"[{"id":2,"name":"new"}]"#);
         let (node, client) = canned(&[(200, project), (200, own)]);
         assert_eq!(labelled(false).id(&node).unwrap(), 1);
-        assert!(client.asked.lock().unwrap()[1].contains("scope=p&project_id=4"));
+        assert!(client.asked.lock()[1].contains("scope=p&project_id=4"));
         let (node, _) = canned(&[(200, project), (200, "[]"), (200, all)]);
         assert_eq!(labelled(false).id(&node).unwrap(), 2);
         let (node, client) = canned(&[(200, all)]);
         assert_eq!(labelled(true).id(&node).unwrap(), 2);
-        assert!(client.asked.lock().unwrap()[0].contains("scope=g"));
+        assert!(client.asked.lock()[0].contains("scope=g"));
         let (node, _) = canned(&[(200, "[]")]);
         assert_eq!(labelled(true).id(&node).unwrap_err().code, Code::NotFound);
     }

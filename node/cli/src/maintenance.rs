@@ -225,7 +225,7 @@ mod tests {
         usual.collect(&connection).unwrap();
         let (older_than, project) = (Some("30d".parse().unwrap()), Some("shop".parse().unwrap()));
         Gc { now: true, untagged: true, older_than, project, ..usual }.collect(&connection).unwrap();
-        let asked = client.asked.lock().unwrap().clone();
+        let asked = client.asked.lock().clone();
         let all = "dry_run=false&now=true&untagged=true&older_than=30d&project=shop";
         let expected = ["dry_run=false", all].map(|query| format!("POST /api/v2.0/mesh/node/gc?{query}"));
         assert_eq!(asked, expected);

@@ -271,7 +271,7 @@ mod tests {
     fn a_member_is_added_by_the_name_of_its_role() {
         let (node, client) = canned(&[(200, ROLES), (201, "")]);
         add(&node, "team", "eve", false, "Developer").unwrap();
-        let asked = client.asked.lock().unwrap().clone();
+        let asked = client.asked.lock().clone();
         assert_eq!(asked[1], r#"POST /api/v2.0/projects/team/members {"member_user":{"username":"eve"},"role_id":2}"#);
     }
 
@@ -281,7 +281,7 @@ mod tests {
             r#"[{"id":5,"entity_name":"eve","entity_type":"g"},{"id":6,"entity_name":"eve","entity_type":"u"}]"#;
         let (node, client) = canned(&[(200, members), (200, ROLES), (200, "")]);
         put(&node, "team", "eve", false, "developer").unwrap();
-        assert_eq!(client.asked.lock().unwrap()[2], r#"PUT /api/v2.0/projects/team/members/6 {"role_id":2}"#);
+        assert_eq!(client.asked.lock()[2], r#"PUT /api/v2.0/projects/team/members/6 {"role_id":2}"#);
     }
 
     #[test]
@@ -289,6 +289,6 @@ mod tests {
         let (node, client) = canned(&[(200, ROLES), (201, "")]);
         grant(&node, "team", "eve", true, "web/**", "developer").unwrap();
         let said = r#"{"entity_name":"eve","entity_type":"g","repository":"web/**","role_id":2}"#;
-        assert_eq!(client.asked.lock().unwrap()[1], format!("POST /api/v2.0/mesh/projects/team/grants {said}"));
+        assert_eq!(client.asked.lock()[1], format!("POST /api/v2.0/mesh/projects/team/grants {said}"));
     }
 }

@@ -74,7 +74,7 @@ mod tests {
         assert_eq!(output["image"], "hub/library/app:v1");
         assert_eq!(output["bytes"], 1024);
         let asked = "POST /api/v2.0/mesh/projects/hub/prefetch?image=hub%2Flibrary%2Fapp%3Av1";
-        assert!(client.asked.lock().unwrap()[0].starts_with(asked));
+        assert!(client.asked.lock()[0].starts_with(asked));
         assert_eq!(path("app:v1", "prefetch").unwrap_err().code, Code::Usage);
     }
 }

@@ -391,7 +391,7 @@ mod tests {
         let metadata = json!({ "public": "true", "sparse": "false" });
         create(&connection, parse("team").unwrap().as_str(), &metadata, Some(10)).unwrap();
         assert_eq!(
-            client.asked.lock().unwrap().concat(),
+            client.asked.lock().concat(),
             r#"POST /api/v2.0/projects {"metadata":{"public":"true","sparse":"false"},"project_name":"team","storage_limit":10}"#
         );
         assert_eq!(parse("Team/x").unwrap_err().code, Code::Usage);
@@ -417,7 +417,7 @@ mod tests {
         };
         let (connection, client) = canned(&[(200, &page(0, 100)), (200, &page(100, 3))]);
         assert_eq!(connection.list("/api/v2.0/projects").unwrap().len(), 103);
-        assert_eq!(client.asked.lock().unwrap()[1], "GET /api/v2.0/projects?page=2&page_size=100");
+        assert_eq!(client.asked.lock()[1], "GET /api/v2.0/projects?page=2&page_size=100");
     }
 
     #[test]
@@ -426,7 +426,7 @@ mod tests {
         let same = serde_json::to_string(&same).unwrap();
         let (connection, client) = canned(&[(200, &same), (200, &same)]);
         assert_eq!(connection.list("/api/v2.0/projects").unwrap().len(), 100);
-        assert_eq!(client.asked.lock().unwrap().len(), 2);
+        assert_eq!(client.asked.lock().len(), 2);
     }
 
     #[test]

@@ -135,7 +135,7 @@ mod tests {
         let quotas = r#"[{"id":9,"ref":{"name":"team"},"hard":{"storage":-1},"used":{"storage":2048}}]"#;
         let (node, client) = canned(&[(200, r#"{"project_id":4}"#), (200, quotas), (200, "")]);
         set(&node, "team", 10).unwrap();
-        let asked = client.asked.lock().unwrap().clone();
+        let asked = client.asked.lock().clone();
         assert_eq!(asked[1], "GET /api/v2.0/quotas?reference=project&reference_id=4&page=1&page_size=100");
         assert_eq!(asked[2], r#"PUT /api/v2.0/quotas/9 {"hard":{"storage":10}}"#);
         let quotas: Vec<Value> = serde_json::from_str(quotas).unwrap();

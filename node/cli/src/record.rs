@@ -281,7 +281,7 @@ mod tests {
         assert_eq!(settle(&connection, "conflicts", &named, Some(&digest)).unwrap().digest, digest);
         settle(&connection, "undelete", &named, None).unwrap();
         assert_eq!(choose(&connection, "ab").unwrap().record, "ab");
-        let asked = client.asked.lock().unwrap().clone();
+        let asked = client.asked.lock().clone();
         assert_eq!(asked[0], "GET /api/v2.0/mesh/node/history?repository=library/app&tag=v1&limit=7");
         assert!(asked[1].starts_with("POST /api/v2.0/mesh/node/conflicts {") && asked[1].contains(&digest.to_string()));
         assert_eq!(asked[3], r#"POST /api/v2.0/mesh/node/conflicts {"record":"ab"}"#);

@@ -371,7 +371,7 @@ mod tests {
         for name in ["robot$team+ci", "team+ci"] {
             let (node, client) = canned(&[(200, r#"{"project_id":4}"#), (200, robots)]);
             assert_eq!(find(&node, name).unwrap().id, 7, "{name}");
-            let asked = client.asked.lock().unwrap().clone();
+            let asked = client.asked.lock().clone();
             assert_eq!(asked[0], "GET /api/v2.0/projects/team");
             assert!(asked[1].starts_with("GET /api/v2.0/robots?q=Level%3Dproject%2CProjectID%3D4&page=1"));
         }
@@ -382,7 +382,7 @@ mod tests {
         let (node, client) = canned(&[(200, "")]);
         change(&node, &json!({ "id": 7, "name": "robot$ci", "disable": false }), &json!({ "disable": true })).unwrap();
         assert_eq!(
-            client.asked.lock().unwrap()[0],
+            client.asked.lock()[0],
             r#"PUT /api/v2.0/robots/7 {"disable":true,"id":7,"name":"robot$ci"}"#
         );
     }

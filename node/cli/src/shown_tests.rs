@@ -126,7 +126,7 @@ fn answer(mut stream: UnixStream, said: &Mutex<(u16, String)>) -> std::io::Resul
         }
     }
     std::io::copy(&mut reader.take(length), &mut std::io::sink())?;
-    let (status, mut body) = said.lock().unwrap().clone();
+    let (status, mut body) = said.lock().clone();
     if status == 200 && asked.contains("page_size=") {
         body = format!("[{body}]");
     }
@@ -144,7 +144,7 @@ fn no_command_lets_text_from_outside_steer_a_terminal_or_forge_a_line() {
     let refusal = json!({ "errors": [{ "code": "BAD", "message": EVIL }] });
     let mut shown = 0;
     for (status, body) in [(400, refusal), (200, evil())] {
-        *said.lock().unwrap() = (status, body.to_string());
+        *said.lock() = (status, body.to_string());
         for (command, format) in commands.iter().flat_map(|command| [(command, "table"), (command, "json")]) {
             let line = format!("{command} --yes --output {format} --data {}", dir.root().display());
             let Some((_, out, err)) = parsed(&line) else { continue };

@@ -167,7 +167,7 @@ mod tests {
         let status = serde_json::to_string(&healthy()).unwrap();
         let (connection, client) = canned(&[(200, &status)]);
         assert_eq!(ask(&connection).unwrap().typed, healthy());
-        assert_eq!(client.asked.lock().unwrap().concat(), "GET /api/v2.0/mesh/node/status");
+        assert_eq!(client.asked.lock().concat(), "GET /api/v2.0/mesh/node/status");
     }
 
     #[test]

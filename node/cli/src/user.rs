@@ -353,7 +353,7 @@ mod tests {
         let id = find(&node, "eve").unwrap();
         set_disabled(&node, id, true).unwrap();
         assert_eq!(find(&node, "ev").unwrap_err().next.unwrap(), "portolan user list");
-        let asked = client.asked.lock().unwrap().clone();
+        let asked = client.asked.lock().clone();
         assert_eq!(asked[0], "GET /api/v2.0/users?username=eve&page=1&page_size=100");
         assert_eq!(asked[1], r#"PUT /api/v2.0/mesh/users/3/disabled {"disabled":true}"#);
     }

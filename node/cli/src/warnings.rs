@@ -16,7 +16,7 @@ pub(super) struct NodeWarnings(Arc<Mutex<Vec<String>>>);
 impl NodeWarnings {
     /// Adds the warnings of a response.
     pub(super) fn add(&self, headers: &HeaderMap) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let values = headers.get_all(WARNING).iter();
         for text in values.filter_map(|value| value.to_str().ok()?.strip_prefix("299 - \"")?.strip_suffix('"')) {
             if all.len() < SHOWN && !all.iter().any(|known| known == text) {
@@ -27,6 +27,6 @@ impl NodeWarnings {
 
     /// Removes and returns them.
     pub(super) fn take(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.0.lock())
     }
 }

@@ -2,7 +2,7 @@
 //! "Costs"). Without the feature `testing` nothing is counted, and the locks are the standard ones.
 #![expect(clippy::disallowed_types, reason = "the one place that wraps the standard locks")]
 
-use std::sync::{self, LockResult, MutexGuard, RwLockReadGuard, RwLockWriteGuard, TryLockResult};
+use std::sync::{self, MutexGuard, PoisonError, RwLockReadGuard, RwLockWriteGuard, TryLockResult};
 
 /// A unit of cost.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +35,7 @@ pub fn spent(unit: CostUnit) -> u64 {
     SPENT.with(|spent| spent[unit as usize].get())
 }
 
-/// [`std::sync::Mutex`], counted.
+/// [`std::sync::Mutex`], counted. A panic does not poison it: it ends one task, and the node goes on.
 #[derive(Debug, Default)]
 pub struct Mutex<T>(sync::Mutex<T>);
 
@@ -47,9 +47,9 @@ impl<T> Mutex<T> {
 
     /// Waits for the lock.
     #[inline]
-    pub fn lock(&self) -> LockResult<MutexGuard<'_, T>> {
+    pub fn lock(&self) -> MutexGuard<'_, T> {
         spend(CostUnit::Lock, 1);
-        self.0.lock()
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes the lock if it is free.
@@ -59,13 +59,13 @@ impl<T> Mutex<T> {
     }
 
     /// The value, for its only owner.
-    pub fn get_mut(&mut self) -> LockResult<&mut T> {
-        self.0.get_mut()
+    pub fn get_mut(&mut self) -> &mut T {
+        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The value.
-    pub fn into_inner(self) -> LockResult<T> {
-        self.0.into_inner()
+    pub fn into_inner(self) -> T {
+        self.0.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -75,7 +75,7 @@ impl<T> From<T> for Mutex<T> {
     }
 }
 
-/// [`std::sync::RwLock`], counted.
+/// [`std::sync::RwLock`], counted. A panic does not poison it: it ends one task, and the node goes on.
 #[derive(Debug, Default)]
 pub struct RwLock<T>(sync::RwLock<T>);
 
@@ -87,9 +87,9 @@ impl<T> RwLock<T> {
 
     /// Waits for a read lock.
     #[inline]
-    pub fn read(&self) -> LockResult<RwLockReadGuard<'_, T>> {
+    pub fn read(&self) -> RwLockReadGuard<'_, T> {
         spend(CostUnit::Lock, 1);
-        self.0.read()
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes a read lock if there is no writer.
@@ -99,8 +99,8 @@ impl<T> RwLock<T> {
     }
 
     /// Waits for the write lock.
-    pub fn write(&self) -> LockResult<RwLockWriteGuard<'_, T>> {
+    pub fn write(&self) -> RwLockWriteGuard<'_, T> {
         spend(CostUnit::Lock, 1);
-        self.0.write()
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 }

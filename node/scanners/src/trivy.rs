@@ -124,7 +124,7 @@ impl Trivy {
         let usual = ["--cache-dir", CACHE, "--no-progress", "--timeout", &time, "--output", OUTPUT];
         let heard = Mutex::new((LoggedFacts::default(), 0));
         let log = |line: &str| {
-            let mut heard = heard.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut heard = heard.lock();
             heard.0.note(line);
             if !line.contains(" DEBUG ") && heard.1 < LOG_LINES {
                 heard.1 += 1;
@@ -132,7 +132,7 @@ impl Trivy {
             }
         };
         process::run(&self.program, &[command, &OFFLINE, &usual].concat(), work, run.bounds, &log).await?;
-        let logged = std::mem::take(&mut heard.lock().unwrap_or_else(PoisonError::into_inner).0);
+        let logged = std::mem::take(&mut heard.lock().0);
         let path = work.path.join(OUTPUT);
         let read = move || {
             let mut document = Vec::new();

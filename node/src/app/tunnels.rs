@@ -32,12 +32,12 @@ impl ProxyTunnels {
     }
 
     pub(super) fn last_failure(&self) -> Option<String> {
-        self.failure.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
+        self.failure.lock().0.clone()
     }
 
     fn note(&self, error: &std::io::Error) {
         let now = self.clock.monotonic();
-        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failure = self.failure.lock();
         failure.0 = Some(error.to_string());
         if now >= failure.1 {
             failure.1 = now + WARN_EVERY;

@@ -74,7 +74,7 @@ impl Blocks {
         if is_large {
             self.0.lent.fetch_add(1, Ordering::Relaxed);
         }
-        let kept = self.0.shelf(len).lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let kept = self.0.shelf(len).lock().pop();
         let memory = kept.unwrap_or_else(|| vec![0; if len <= SMALL { SMALL } else { BLOCK }]);
         Block { memory, len, home: self.clone() }
     }
@@ -118,7 +118,7 @@ impl Drop for Block {
         if memory.len() > SMALL {
             self.home.0.lent.fetch_sub(1, Ordering::Relaxed);
         }
-        let mut shelf = self.home.0.shelf(memory.len()).lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shelf = self.home.0.shelf(memory.len()).lock();
         if (shelf.len() + 1) * memory.len() <= KEPT {
             shelf.push(memory);
         }
@@ -137,11 +137,11 @@ mod tests {
         let bytes = all.pop().unwrap().into_bytes();
         let copy = bytes.slice(3..9);
         drop((all, bytes));
-        assert_eq!(blocks.0.large.lock().unwrap().len(), kept);
+        assert_eq!(blocks.0.large.lock().len(), kept);
         drop(copy);
-        assert_eq!(blocks.0.large.lock().unwrap().len(), kept);
+        assert_eq!(blocks.0.large.lock().len(), kept);
         assert_eq!((blocks.take(10).len(), blocks.take(SMALL + 1).len()), (10, SMALL + 1));
-        assert_eq!(blocks.0.small.lock().unwrap().len(), 1);
+        assert_eq!(blocks.0.small.lock().len(), 1);
     }
 
     #[test]

@@ -31,7 +31,7 @@ impl MemoryBudget {
     /// Takes a share; `None` when the budget is used up. The same amount again is reserved for parties that hold
     /// nothing.
     pub(super) fn take(&self, party: Party, bytes: u64) -> Option<MemoryShare> {
-        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.0.lock();
         let own = held.get(&party).copied().unwrap_or_default();
         if own >= EACH_PARTY || held.values().sum::<u64>() >= if own == 0 { 2 * IN_ALL } else { IN_ALL } {
             return None;
@@ -59,7 +59,7 @@ impl MemoryShare {
 
 impl Drop for MemoryShare {
     fn drop(&mut self) {
-        let mut held = self.budget.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.budget.0.lock();
         if let Some(left @ 1..) = held.remove(&self.party).map(|own| own - self.bytes) {
             held.insert(self.party, left);
         }

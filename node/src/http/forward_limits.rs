@@ -43,7 +43,7 @@ impl ForwardLimits {
 
     /// The slots for requests that `sender` forwards to this site.
     pub(super) fn incoming(&self, sender: NodeKey) -> WorkSlots {
-        let mut by_sender = self.by_sender.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_sender = self.by_sender.lock();
         by_sender.entry(sender).or_insert_with(|| WorkSlots::new(FROM_SITE)).clone()
     }
 
@@ -55,7 +55,7 @@ impl ForwardLimits {
         over_authority: bool,
     ) -> Result<Vec<WorkSlot>, WorkQueueFull> {
         let places = {
-            let mut by_site = self.by_site.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut by_site = self.by_site.lock();
             by_site.entry(site).or_insert_with(|| WorkSlots::new(EACH_SITE)).clone()
         };
         let mut taken = vec![places.take(party).await?];

@@ -105,7 +105,7 @@ impl Intake {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     /// Takes a slot for a connection from `address`, at the monotonic time `now`.

@@ -58,7 +58,7 @@ pub(super) struct PartQueue(Arc<Mutex<VecDeque<CachedPart>>>);
 
 impl PartQueue {
     fn parts(&self) -> MutexGuard<'_, VecDeque<CachedPart>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Queues a part. The result must be the next frame of the body.

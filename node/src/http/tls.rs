@@ -102,7 +102,7 @@ impl ResolvesServerCert for Files {
 impl CertificateSource for Files {
     fn status(&self) -> Status {
         let validity = validity_of(&self.current());
-        let failure = self.loaded.lock().unwrap_or_else(PoisonError::into_inner).failure.clone();
+        let failure = self.loaded.lock().failure.clone();
         let fix = "put a certificate and its key at http.tls.cert and http.tls.key, readable by the node";
         let problem = failure.map(|cause| Problem { cause, fix: fix.into() });
         Status { source: "files".into(), validity, problem, next_attempt: None }
@@ -111,7 +111,7 @@ impl CertificateSource for Files {
 
 impl Files {
     fn current(&self) -> Arc<CertifiedKey> {
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = self.loaded.lock();
         let now = self.clock.monotonic();
         if now.saturating_sub(loaded.looked) >= LOOK_EVERY {
             loaded.looked = now;

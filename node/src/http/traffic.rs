@@ -82,7 +82,7 @@ impl Traffic {
     #[must_use]
     pub fn look(&self) -> Look {
         let now = self.now();
-        let mut sending = self.sending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sending = self.sending.lock();
         sending.retain(|last| Arc::strong_count(last) > 1);
         let oldest = sending.iter().map(|last| last.load(Ordering::Relaxed)).min().unwrap_or(now);
         Look {
@@ -129,7 +129,7 @@ impl Exchange {
     /// Starts watching that the client reads the response body.
     pub fn watch(&mut self) {
         let last = Arc::new(AtomicU64::new(self.traffic.now()));
-        self.traffic.sending.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&last));
+        self.traffic.sending.lock().push(Arc::clone(&last));
         self.last = Some(last);
     }
 

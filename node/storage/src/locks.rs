@@ -26,7 +26,7 @@ impl DigestLocks {
     /// Waits for the digest's lock.
     pub async fn lock(&self, digest: &Digest) -> DigestLock {
         let lock = {
-            let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut locks = self.0.lock();
             Arc::clone(locks.entry(*digest).or_default())
         };
         let mut held =
@@ -38,7 +38,7 @@ impl DigestLocks {
 
 impl Drop for DigestLock {
     fn drop(&mut self) {
-        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.locks.lock();
         self.guard = None;
         self.lock = None;
         // Only the map's reference is left, so there is no holder or waiter. Clones are made only under the map's
@@ -64,7 +64,7 @@ mod tests {
         drop(first);
         drop(second.await);
         drop(other);
-        assert!(locks.0.lock().unwrap().is_empty());
+        assert!(locks.0.lock().is_empty());
     }
 
     fn futures_ready<F: Future + Unpin>(future: &mut F) -> Option<F::Output> {

@@ -49,7 +49,7 @@ impl Note {
     /// # Errors
     /// I/O errors; the previous content then remains.
     pub fn write(&self, text: &[u8]) -> io::Result<()> {
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.turn.lock();
         let part = self.path.with_extension("part");
         let file = self.fs.open(&part, Access::Create)?;
         file.set_len(0)?;
@@ -70,15 +70,15 @@ mod tests {
     fn a_note_is_whole_or_absent() {
         let dir = Scratch::new();
         let note = Note::at(Arc::new(RealDisk), dir.root(), "note");
-        assert_eq!(note.read().unwrap(), None);
+        assert_eq!(note.read(), None);
         for text in [&b"one"[..], b"", b"another, and longer"] {
             note.write(text).unwrap();
-            assert_eq!(note.read().unwrap().as_deref(), Some(text));
+            assert_eq!(note.read().as_deref(), Some(text));
         }
         let path = dir.path("note");
         let mut bytes = std::fs::read(&path).unwrap();
         bytes[3] ^= 1;
         std::fs::write(&path, bytes).unwrap();
-        assert_eq!(note.read().unwrap(), None);
+        assert_eq!(note.read(), None);
     }
 }

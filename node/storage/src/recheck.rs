@@ -37,7 +37,7 @@ impl Rechecks {
 
     fn accepts(&self, digest: Digest) -> bool {
         let (mut accepted, now) =
-            (self.accepted.lock().unwrap_or_else(PoisonError::into_inner), self.clock.monotonic());
+            (self.accepted.lock(), self.clock.monotonic());
         accepted.retain(|_, at| now < *at + self.interval);
         accepted.len() < MAX_CHECKS && !accepted.contains_key(&digest) && accepted.insert(digest, now).is_none()
     }
@@ -54,7 +54,7 @@ impl Rechecks {
         let is_damaged = found.ok().map(|found| found.quarantined + found.missing > 0)?;
         if is_damaged {
             // The copy that replaces it has not been checked.
-            self.accepted.lock().unwrap_or_else(PoisonError::into_inner).remove(&digest);
+            self.accepted.lock().remove(&digest);
         }
         Some(is_damaged)
     }

@@ -210,7 +210,7 @@ impl Room {
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 
     fn look(&self, anew: bool) -> io::Result<Space> {

@@ -47,7 +47,7 @@ impl Snapshots {
     }
 
     fn last(&self) -> MutexGuard<'_, Option<LastSnapshot>> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.lock()
     }
 
     fn newest_name(&self) -> Option<Timestamp> {

@@ -155,11 +155,11 @@ impl Store {
 
     /// Protects these blobs until the next call. The next scrub after that removes any that are unneeded.
     pub fn spare(&self, spared: SparedBlobs) {
-        *self.spared.lock().unwrap_or_else(PoisonError::into_inner) = spared;
+        *self.spared.lock() = spared;
     }
 
     async fn is_spared(&self, digest: &Digest) -> bool {
-        let spared = self.spared.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let spared = self.spared.lock().clone();
         match spared {
             SparedBlobs::Nothing => false,
             SparedBlobs::All => true,

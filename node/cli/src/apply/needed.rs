@@ -81,7 +81,7 @@ mod tests {
         let (node, client) = canned(&[(200, roles), (200, roles), (200, "[]")]);
         let refused = check(&node, &desired, &steps).unwrap_err();
         assert_eq!(refused.details, [r#"there is no role "captain""#, r#"there is no user "eve""#]);
-        assert_eq!(client.asked.lock().unwrap().len(), 3, "bob is made by the file");
+        assert_eq!(client.asked.lock().len(), 3, "bob is made by the file");
         let (node, _) = canned(&[(403, "{}"), (403, "{}"), (403, "{}")]);
         check(&node, &desired, &steps).unwrap();
     }

@@ -17,7 +17,7 @@ fn a_node_that_is_as_the_file_says_is_left_alone() {
     let (node, client) = canned(&[(200, &projects), (200, PROJECT), (200, QUOTA), (200, EVE)]);
     let steps = plan(&current(&node, &desired).unwrap(), &desired, true);
     assert!(is_empty(&steps), "{steps:?}");
-    assert!(client.asked.lock().unwrap().iter().all(|asked| asked.starts_with("GET ")));
+    assert!(client.asked.lock().iter().all(|asked| asked.starts_with("GET ")));
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn a_project_and_its_members_are_made_on_an_empty_node() {
     for step in plan(&current(&node, &desired).unwrap(), &desired, false) {
         carry_out(&node, &step, &mut Vec::new()).unwrap();
     }
-    let asked = client.asked.lock().unwrap().clone();
+    let asked = client.asked.lock().clone();
     let made = r#"POST /api/v2.0/projects {"metadata":{"public":"true"},"project_name":"team","storage_limit":1024}"#;
     assert_eq!(asked[1], made);
     let member = r#"POST /api/v2.0/projects/team/members {"member_user":{"username":"eve"},"role_id":3}"#;
@@ -44,7 +44,7 @@ fn a_new_robot_tells_its_secret_once() {
     let mut shown = Vec::new();
     carry_out(&node, &steps[0], &mut shown).unwrap();
     assert_eq!((shown.len(), shown[0].secret.reveal()), (1, "s3cret"));
-    assert!(client.asked.lock().unwrap()[2].contains(r#""duration":-1,"level":"system","name":"ci""#));
+    assert!(client.asked.lock()[2].contains(r#""duration":-1,"level":"system","name":"ci""#));
 }
 
 #[test]
@@ -73,6 +73,6 @@ fn an_upstream_without_a_type_gets_the_default_only_when_it_is_created() {
     let (node, client) = canned(&[(200, "[]"), (201, ""), (200, existing)]);
     let steps = plan(&current(&node, &desired).unwrap(), &desired, false);
     carry_out(&node, &steps[0], &mut Vec::new()).unwrap();
-    assert!(client.asked.lock().unwrap()[1].contains(r#""type":"docker-registry""#));
+    assert!(client.asked.lock()[1].contains(r#""type":"docker-registry""#));
     assert!(is_empty(&plan(&current(&node, &desired).unwrap(), &desired, false)));
 }

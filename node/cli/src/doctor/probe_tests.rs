@@ -64,7 +64,7 @@ impl FileSystem for Names {
         if self.flaw == Flaw::ReadOnly {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
-        if !self.names.lock().unwrap().insert(path.into()) {
+        if !self.names.lock().insert(path.into()) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         Ok(Arc::new(Empty))
@@ -76,7 +76,7 @@ impl FileSystem for Names {
         unsupported()
     }
     fn rename_no_replace(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let mut names = self.names.lock().unwrap();
+        let mut names = self.names.lock();
         if self.flaw == Flaw::NoMove {
             return unsupported();
         }
@@ -88,7 +88,7 @@ impl FileSystem for Names {
         Ok(())
     }
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        if self.names.lock().unwrap().remove(path) { Ok(()) } else { Err(io::ErrorKind::NotFound.into()) }
+        if self.names.lock().remove(path) { Ok(()) } else { Err(io::ErrorKind::NotFound.into()) }
     }
     fn sync_dir(&self, _: &Path) -> io::Result<()> {
         if self.flaw == Flaw::NoDirSync { unsupported() } else { Ok(()) }
@@ -110,9 +110,9 @@ impl FileSystem for Names {
 fn step(flaw: Flaw) -> Option<&'static str> {
     let names = Names { flaw, ..Names::default() };
     // Leftovers of a killed run are not a fault.
-    names.names.lock().unwrap().insert(Path::new("/data").join(TO));
+    names.names.lock().insert(Path::new("/data").join(TO));
     let outcome = probe(&names, Path::new("/data"));
-    assert!(names.names.lock().unwrap().is_empty(), "files left behind");
+    assert!(names.names.lock().is_empty(), "files left behind");
     outcome.err().map(|fault| fault.step)
 }
 

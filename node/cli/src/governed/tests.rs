@@ -67,10 +67,10 @@ fn an_item_is_created_in_its_place_and_found_by_name() {
         Collection::labels(&node, project).unwrap().create("a", json!({})).unwrap();
     }
     assert_eq!(Collection::labels(&node, None).unwrap().id("a").unwrap(), 2);
-    let asked = client.asked.lock().unwrap().clone();
+    let asked = client.asked.lock().clone();
     assert_eq!(asked[1], r#"POST /api/v2.0/labels {"name":"a","project_id":4,"scope":"p"}"#);
     assert_eq!(asked[2], r#"POST /api/v2.0/labels {"name":"a","scope":"g"}"#);
     let (node, client) = canned(&[(200, r#"[{"id":1,"name":"a"},{"id":2,"name":"hub"}]"#)]);
     assert_eq!(Collection::open(&node, UpstreamKind::SPEC, None).unwrap().id("hub").unwrap(), 2);
-    assert_eq!(client.asked.lock().unwrap()[0], "GET /api/v2.0/registries?page=1&page_size=100");
+    assert_eq!(client.asked.lock()[0], "GET /api/v2.0/registries?page=1&page_size=100");
 }

@@ -122,7 +122,7 @@ impl MeshGauges {
     }
 
     fn set_sites(&self, sites: &[SiteLevels]) {
-        let mut named = self.named.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut named = self.named.lock();
         let before = std::mem::take(&mut *named);
         for site in sites {
             let label = SiteLabel { site: site.site.clone() };

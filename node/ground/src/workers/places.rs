@@ -143,7 +143,7 @@ impl WorkSlots {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Waits for a slot until it is this party's turn. Dropping the future leaves the queue.

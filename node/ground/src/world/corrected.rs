@@ -46,7 +46,7 @@ impl CorrectedClock {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     /// Records that this time has passed, as proven by signed data.

@@ -60,7 +60,7 @@ struct FaultyFile {
 impl Faulty {
     /// Makes every such call on a path that contains `about` fail with `kind`, after `after` successful ones.
     pub fn fail(&self, call: Call, about: &str, after: u64, kind: io::ErrorKind) {
-        self.0.faults.lock().unwrap().push(Fault { call, about: about.into(), after, kind });
+        self.0.faults.lock().push(Fault { call, about: about.into(), after, kind });
     }
 
     /// From now on a write that fails leaves half its bytes.
@@ -69,7 +69,7 @@ impl Faulty {
     }
 
     pub fn heal(&self) {
-        self.0.faults.lock().unwrap().clear();
+        self.0.faults.lock().clear();
     }
 
     pub fn syncs(&self) -> u64 {
@@ -81,21 +81,21 @@ impl Faulty {
     }
 
     pub fn set_space(&self, space: Option<Space>) {
-        *self.0.space.lock().unwrap() = space;
+        *self.0.space.lock() = space;
     }
 
     /// From now on the disk has this size, and holds what is in a folder.
     pub fn set_size(&self, total: u64, folder: PathBuf) {
-        *self.0.size.lock().unwrap() = Some((total, folder));
+        *self.0.size.lock() = Some((total, folder));
     }
 
     pub fn hold_dir_syncs(&self, hold: bool) {
-        *self.0.gate.lock().unwrap() = hold;
+        *self.0.gate.lock() = hold;
         self.0.opened.notify_all();
     }
 
     fn check(&self, call: Call, path: &Path) -> io::Result<()> {
-        let mut faults = self.0.faults.lock().unwrap();
+        let mut faults = self.0.faults.lock();
         let path = path.to_string_lossy();
         for fault in faults.iter_mut().filter(|fault| fault.call == call && path.contains(&fault.about)) {
             if fault.after == 0 {
@@ -168,7 +168,7 @@ impl FileSystem for Faulty {
     }
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.0.dir_syncs.fetch_add(1, Ordering::SeqCst);
-        let mut held = self.0.gate.lock().unwrap();
+        let mut held = self.0.gate.lock();
         while *held {
             held = self.0.opened.wait(held).unwrap();
         }
@@ -183,10 +183,10 @@ impl FileSystem for Faulty {
         RealDisk.file_len(path)
     }
     fn space(&self, path: &Path) -> io::Result<Space> {
-        if let Some((total, folder)) = &*self.0.size.lock().unwrap() {
+        if let Some((total, folder)) = &*self.0.size.lock() {
             return Ok(Space { total: *total, available: total.saturating_sub(used(folder)) });
         }
-        match *self.0.space.lock().unwrap() {
+        match *self.0.space.lock() {
             Some(space) => Ok(space),
             None => RealDisk.space(path),
         }

@@ -29,7 +29,7 @@ impl SendQueue {
     /// reset. This blocks while the table is read.
     #[must_use]
     pub fn unacknowledged(&self) -> Option<u64> {
-        let socket = self.socket.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let socket = self.socket.lock().clone();
         let Some((table, inode)) = socket else { return Some(0) };
         let Ok(table) = File::open(table) else { return Some(0) };
         BufReader::new(table).lines().map_while(Result::ok).find_map(|row| {
@@ -51,7 +51,7 @@ impl Network for SendQueue {
             let stream = self.network.connect(to).await?;
             let table = if stream.local_addr()?.is_ipv4() { "/proc/self/net/tcp" } else { "/proc/self/net/tcp6" };
             let inode = rustix::fs::fstat(&stream)?.st_ino.to_string();
-            *self.socket.lock().unwrap_or_else(PoisonError::into_inner) = Some((table, inode));
+            *self.socket.lock() = Some((table, inode));
             Ok(stream)
         })
     }

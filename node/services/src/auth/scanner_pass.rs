@@ -52,7 +52,7 @@ impl ScannerPasses {
         entropy.fill(&mut random);
         let secret = ClientSecret::new(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(random)));
         let admission = Admission { secret: secret.clone(), project, repository: repository.clone() };
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(hash(&secret), Arc::new(admission));
+        self.0.lock().insert(hash(&secret), Arc::new(admission));
         ScannerPass { secret, passes: self.clone() }
     }
 
@@ -68,7 +68,7 @@ impl ScannerPasses {
             | ClientCredentials::Vouched(_) => return None,
         };
         let hash = secret.reveal().starts_with(PREFIX).then(|| hash(secret))?;
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&hash).cloned()
+        self.0.lock().get(&hash).cloned()
     }
 }
 
@@ -86,6 +86,6 @@ impl ScannerPass {
 
 impl Drop for ScannerPass {
     fn drop(&mut self) {
-        self.passes.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&hash(&self.secret));
+        self.passes.0.lock().remove(&hash(&self.secret));
     }
 }

@@ -67,7 +67,7 @@ impl Sessions {
     }
 
     fn table(&self) -> std::sync::MutexGuard<'_, HashMap<[u8; 32], Session>> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     /// Starts a session for a user, and returns the cookie value.

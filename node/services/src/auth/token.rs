@@ -86,14 +86,14 @@ impl Reader {
     /// Verifies and parses a token: `None` unless our key signed it. The caller checks expiry and audience.
     pub(super) fn open(&self, token: &str) -> Option<Arc<Claims>> {
         let (payload, mac) = self.key.verified(token)?;
-        if let Some(claims) = self.read.lock().unwrap_or_else(PoisonError::into_inner).get(&mac) {
+        if let Some(claims) = self.read.lock().get(&mac) {
             return Some(Arc::clone(claims));
         }
         let claims = Arc::new(read(payload)?);
         if token.len() > REMEMBERED_LEN {
             return Some(claims);
         }
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut read = self.read.lock();
         if read.len() >= REMEMBERED {
             read.clear();
         }
@@ -212,7 +212,7 @@ mod tests {
         let reader = Reader::new(Key::new(&[7; 32]).unwrap());
         for claims in [claims(), Claims { scopes: vec![TokenScope::Catalog; 64].into(), ..claims() }] {
             assert_eq!(*reader.open(&reader.sign(&claims).unwrap()).unwrap(), claims);
-            assert_eq!(reader.read.lock().unwrap().len(), 1);
+            assert_eq!(reader.read.lock().len(), 1);
         }
     }
 

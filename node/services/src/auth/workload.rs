@@ -122,11 +122,11 @@ pub struct UnknownIssuerKeys(Arc<Mutex<BTreeSet<u32>>>);
 
 impl UnknownIssuerKeys {
     fn note(&self, trust: u32) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(trust);
+        self.0.lock().insert(trust);
     }
 
     /// Whether a trust was flagged since the last call.
     pub(crate) fn take(&self, trust: u32) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&trust)
+        self.0.lock().remove(&trust)
     }
 }

@@ -21,13 +21,13 @@ impl CurrentSnapshot {
     }
 
     pub(super) fn get(&self) -> Arc<DirectorySnapshot> {
-        Arc::clone(&self.shared.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.shared.read())
     }
 
     /// Changes the snapshot in place if nobody reads. Otherwise changes a copy outside the readers' lock and swaps it in.
     pub(super) fn update(&self, change: impl FnOnce(&mut DirectorySnapshot)) {
-        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut shared = self.shared.write().unwrap_or_else(PoisonError::into_inner);
+        let _writer = self.writer.lock();
+        let mut shared = self.shared.write();
         // A reader of an older snapshot counts too: a collection shared with it would be copied under the lock.
         if let Some(book) = Arc::get_mut(&mut shared).filter(|book| Arc::strong_count(&book.copies) == 1) {
             change(book);
@@ -38,7 +38,7 @@ impl CurrentSnapshot {
         let old = self.get();
         let mut copy = DirectorySnapshot::clone(&old);
         change(&mut copy);
-        *self.shared.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(copy);
+        *self.shared.write() = Arc::new(copy);
     }
 }
 

@@ -62,7 +62,7 @@ impl Directory {
     /// # Errors
     /// [`DirectoryError::IdShareUsed`]; then nothing is charged.
     pub fn charge_ids(&self, party: Party, now: Timestamp, ids: u32) -> Result<(), DirectoryError> {
-        let (mut today, day) = (self.id_shares.0.lock().unwrap_or_else(PoisonError::into_inner), now.0 / DAY_MILLIS);
+        let (mut today, day) = (self.id_shares.0.lock(), now.0 / DAY_MILLIS);
         if today.0 < day || today.0 > day + 1 {
             *today = (day, HashMap::new());
         }

@@ -37,7 +37,7 @@ pub(super) struct AwaitedHelper(Fetch, (Digest, NodeKey));
 
 impl Drop for AwaitedHelper {
     fn drop(&mut self) {
-        self.0.0.helpers.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.1);
+        self.0.0.helpers.lock().remove(&self.1);
     }
 }
 
@@ -133,7 +133,7 @@ impl Peers {
         let order =
             FetchOrder { repository: wanted.repository.clone(), image: wanted.image, passed: self.passed.clone() };
         let source = self.source(site, Supply::Fetch(Box::new(order)));
-        self.fetch.0.helpers.lock().unwrap_or_else(PoisonError::into_inner).insert((wanted.digest, site));
+        self.fetch.0.helpers.lock().insert((wanted.digest, site));
         let (helper, deadline) = (AwaitedHelper(self.fetch.clone(), (wanted.digest, site)), self.now() + SEARCHING);
         trail.explain(&source.name, ground);
         // A circuit to a neighbour crosses the uplink twice.

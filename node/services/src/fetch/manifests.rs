@@ -81,7 +81,7 @@ impl State {
 
 impl ManifestDownloads {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(super) fn running(&self, item: &Item) -> Option<Outcome> {

@@ -330,6 +330,6 @@ impl Inner {
     }
 
     fn downloads(&self) -> MutexGuard<'_, BTreeMap<Key, Running>> {
-        self.downloads.lock().unwrap_or_else(PoisonError::into_inner)
+        self.downloads.lock()
     }
 }

@@ -141,7 +141,7 @@ impl Fetch {
 
 impl Peers {
     pub(super) fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.lock()
     }
 
     pub(super) fn now(&self) -> Duration {

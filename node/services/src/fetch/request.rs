@@ -69,7 +69,7 @@ impl PeerSource {
 
     /// The link that is in use, if there is one.
     pub(super) fn link(&self) -> Option<Link> {
-        self.link.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.link.lock().clone()
     }
 
     /// Whether that link is a circuit through a third site.
@@ -99,7 +99,7 @@ impl PeerSource {
             return Ok(link);
         }
         let link = self.dial().await?;
-        Ok(self.link.lock().unwrap_or_else(PoisonError::into_inner).insert(link).clone())
+        Ok(self.link.lock().insert(link).clone())
     }
 
     /// Returns once a link has been silent for too long, and a dial beside it has brought another one or has failed.
@@ -125,7 +125,7 @@ impl PeerSource {
                     Ok(new) => {
                         // A control link is only a fallback, and may be as dead.
                         let is_dialled = new.lane() == Lane::Blob;
-                        let old = self.link.lock().unwrap_or_else(PoisonError::into_inner).replace(new);
+                        let old = self.link.lock().replace(new);
                         self.redials
                             .fetch_add((is_dialled && old.is_some_and(|old| old.is(link))).into(), Ordering::Relaxed);
                         return RequestError::Relinked;

@@ -51,7 +51,7 @@ impl LinkShares {
             return Ok(None);
         }
         let places = {
-            let mut by_site = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut by_site = self.0.lock();
             by_site.entry(peer).or_insert_with(|| WorkSlots::new(FROM_SITE)).clone()
         };
         places.take(Party::Project(project)).await.map(Some).map_err(|full| SourceError::Unreachable(full.to_string()))

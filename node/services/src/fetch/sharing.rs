@@ -60,7 +60,7 @@ impl Shared {
 
 impl Sharing {
     pub(super) fn get(&self) -> MutexGuard<'_, Shared> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -129,7 +129,7 @@ impl Fetch {
     /// Whether this site waits for another to fetch a blob.
     #[must_use]
     pub fn awaits(&self, site: NodeKey, blob: Digest) -> bool {
-        self.0.helpers.lock().unwrap_or_else(PoisonError::into_inner).contains(&(blob, site))
+        self.0.helpers.lock().contains(&(blob, site))
     }
 
     /// The running download that may serve a request. With `is_ordered`, the request also drives its rate.

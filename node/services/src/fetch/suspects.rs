@@ -23,14 +23,14 @@ pub(super) struct Suspects(Mutex<BTreeMap<(NodeKey, Option<Digest>), Duration>>)
 impl Suspects {
     /// Suspects a site's copy of a blob, or with `None` the site. Returns whether that is new.
     pub(super) fn add(&self, site: NodeKey, blob: Option<Digest>, now: Duration) -> bool {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|_, until| *until > now);
         let blob = blob.filter(|_| all.keys().filter(|(known, _)| *known == site).count() < MAX_COPIES);
         all.insert((site, blob), now + SUSPECTED_FOR).is_none()
     }
 
     pub(super) fn has(&self, site: NodeKey, blob: Digest, now: Duration) -> bool {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         [None, Some(blob)].iter().any(|blob| all.get(&(site, *blob)).is_some_and(|until| *until > now))
     }
 }

@@ -75,8 +75,8 @@ impl Scripted {
 
 impl ContentSource for Scripted {
     fn open<'a>(&'a self, _: &'a WantedContent, from: u64, _: &'a TransferTrail) -> SourceFuture<'a, ContentStream> {
-        self.asked.lock().unwrap().push(from);
-        let script = self.scripts.lock().unwrap().pop_front();
+        self.asked.lock().push(from);
+        let script = self.scripts.lock().pop_front();
         Box::pin(async move {
             let mut script = script.ok_or_else(|| SourceError::Absent("the script".into()))?;
             for step in &mut script {
@@ -184,7 +184,7 @@ async fn many_read_one_download_while_it_comes() {
     for follower in others.into_iter().chain([early, elsewhere]) {
         assert_eq!(read(follower).await.unwrap(), bytes);
     }
-    assert_eq!(*source.asked.lock().unwrap(), [0], "it came once");
+    assert_eq!(*source.asked.lock(), [0], "it came once");
     let digest = Digest::sha256(&bytes);
     for repository in ["a/x", "b/y"] {
         let linked = place.store.meta().blob(&repository.parse().unwrap(), &digest).await.unwrap();
@@ -204,7 +204,7 @@ async fn who_comes_when_it_has_just_ended_gets_what_is_here() {
         assert_eq!(read(follower).await.unwrap(), bytes);
         assert_eq!(place.fetch.running(), 0);
     }
-    assert_eq!(*source.asked.lock().unwrap(), [0], "nobody was asked twice");
+    assert_eq!(*source.asked.lock(), [0], "nobody was asked twice");
 }
 
 #[tokio::test]
@@ -263,12 +263,12 @@ async fn who_breaks_off_is_followed_by_the_next_from_that_byte_and_later_from_th
     let follower = place.fetch.blob(wanted("a/x", &bytes, 1), sources(&[&one, &two])).await.unwrap();
     let why = read(follower).await.unwrap_err();
     assert!(matches!(why, FetchError::Unreachable(_)), "{why}");
-    assert_eq!(two.asked.lock().unwrap()[0], GROUP as u64);
+    assert_eq!(two.asked.lock()[0], GROUP as u64);
     let three = Scripted::new(bytes.len(), [vec![Step::Rest(Bytes::copy_from_slice(&bytes))]]);
     let follower = place.fetch.blob(wanted("a/x", &bytes, 1), sources(&[&three])).await.unwrap();
     assert_eq!(read(follower).await.unwrap(), bytes);
     assert_eq!(place.store.uploads().count(), 0);
-    let asked = three.asked.lock().unwrap()[0] as usize;
+    let asked = three.asked.lock()[0] as usize;
     assert!(most - asked <= 1 << 20, "no more than the last MiB is fetched again: {asked} of {most}");
 }
 

@@ -24,7 +24,7 @@ pub(super) struct Traffic(Mutex<BTreeMap<String, BTreeMap<Kind, u64>>>);
 
 impl Traffic {
     pub(super) fn add(&self, peer: &str, kind: Kind, bytes: u64) {
-        let mut peers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.0.lock();
         let name = if peers.len() < MAX_PEERS { peer } else { OTHERS };
         let counts =
             if let Some(counts) = peers.get_mut(peer) { counts } else { peers.entry(name.into()).or_default() };
@@ -47,7 +47,7 @@ impl Fetch {
     #[must_use]
     pub fn traffic(&self) -> Vec<TrafficCount> {
         let mut all = Vec::new();
-        for (peer, counts) in &*self.0.transfers.traffic.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        for (peer, counts) in &*self.0.transfers.traffic.0.lock() {
             let count = |(&(direction, link, class), &bytes): (&Kind, &u64)| TrafficCount {
                 peer: peer.clone(),
                 direction,

@@ -58,7 +58,7 @@ impl TransferLog {
     }
 
     fn rings(&self) -> MutexGuard<'_, Rings> {
-        self.rings.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rings.lock()
     }
 
     pub(super) fn begin(self: &Arc<Self>, subject: TransferSubject) -> TransferTrail {

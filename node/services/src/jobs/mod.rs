@@ -148,7 +148,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn kind(&self, name: &str) -> Result<&JobKindEntry<H>, JobError> {

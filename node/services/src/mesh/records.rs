@@ -58,7 +58,7 @@ impl SiteRecords {
     /// The roster as of now.
     #[must_use]
     pub fn present(&self) -> Arc<SiteRoster> {
-        Arc::clone(&self.roster.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.roster.lock())
     }
 
     /// The roster after all that has been committed; [`SiteRecords::present`] follows a moment later.
@@ -105,7 +105,7 @@ impl SiteRecords {
         if by_time && roster.keys() == known.keys() {
             return;
         }
-        *self.roster.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(roster);
+        *self.roster.lock() = Arc::new(roster);
     }
 
     /// Returns the scope of the project with this name, if it is private.

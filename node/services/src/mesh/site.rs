@@ -243,13 +243,13 @@ impl Site {
 
     /// Records why the node is not in its mesh although it should be; `None` clears the reason.
     pub fn is_kept_out(&self, why: Option<String>) {
-        *self.kept_out.lock().unwrap_or_else(PoisonError::into_inner) = why;
+        *self.kept_out.lock() = why;
     }
 
     /// The reason that the node is not in its mesh although it should be.
     #[must_use]
     pub fn kept_out(&self) -> Option<String> {
-        self.kept_out.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.kept_out.lock().clone()
     }
 
     /// The running member, if the node takes part.
@@ -337,7 +337,7 @@ impl Site {
     }
 
     fn named(&self) -> std::sync::MutexGuard<'_, Vec<PeerAddress>> {
-        self.named.lock().unwrap_or_else(PoisonError::into_inner)
+        self.named.lock()
     }
 
     /// Records the addresses that this site's name resolves to. If resolution failed, the list is empty and the

@@ -47,15 +47,15 @@ impl Inner {
             let error = match Box::pin(self.once(party, ask)).await {
                 Ok(mut answer) => {
                     answer.body.party_turn = Some(turn);
-                    self.health.lock().unwrap_or_else(PoisonError::into_inner).answered();
-                    *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = None;
+                    self.health.lock().answered();
+                    *self.last_error.lock() = None;
                     return Ok(answer);
                 }
                 Err(error) => error,
             };
             drop(turn);
             self.note(party, &error);
-            *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.clone());
+            *self.last_error.lock() = Some(error.clone());
             tries += 1;
             let Some(pause) = self.pause(&error, tries) else { return Err(error) };
             tracing::debug!(upstream = %self.terms.origin, %error, ?pause, "an upstream is asked again");
@@ -65,7 +65,7 @@ impl Inner {
 
     pub(super) fn may_ask(&self, party: Party) -> Result<(), UpstreamError> {
         let now = self.seams.clock.monotonic();
-        let open = self.health.lock().unwrap_or_else(PoisonError::into_inner).ask(now, party);
+        let open = self.health.lock().ask(now, party);
         let host = || self.terms.origin.host().into();
         open.map_err(|closed| match closed {
             Closed::Resting(rest) => UpstreamError::Resting { host: host(), rest },
@@ -76,7 +76,7 @@ impl Inner {
     /// Records an error in the upstream's health.
     pub(super) fn note(&self, party: Party, error: &UpstreamError) {
         let now = self.seams.clock.monotonic();
-        let mut health = self.health.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut health = self.health.lock();
         match error {
             // The cause is local.
             UpstreamError::Late { stage: Stage::Turn, .. }
@@ -239,7 +239,7 @@ impl Inner {
     /// Converts a response that refuses the request into an error.
     pub(super) fn judge(&self, answer: &Answer) -> Result<(), UpstreamError> {
         if let Some(allowance) = Allowance::read(&answer.head.headers) {
-            *self.allowance.lock().unwrap_or_else(PoisonError::into_inner) = Some(allowance);
+            *self.allowance.lock() = Some(allowance);
         }
         let (host, status) = (answer.origin().host().into(), answer.status().as_u16());
         let after = retry_after(&answer.head.headers, self.seams.clock.now(), self.guards.has(Guard::Wait));
@@ -248,7 +248,7 @@ impl Inner {
             429 | 503 if status == 429 || after.is_some() => {
                 if let Some(after) = after {
                     let now = self.seams.clock.monotonic();
-                    self.health.lock().unwrap_or_else(PoisonError::into_inner).limit(now, after);
+                    self.health.lock().limit(now, after);
                 }
                 Err(UpstreamError::Limited { host, after })
             }

@@ -192,7 +192,7 @@ impl UpstreamBlobStream {
             }
             (self.waited, self.brought) = (Duration::ZERO, 0);
         }
-        let pause = inner.bytes.lock().unwrap_or_else(PoisonError::into_inner).take(now, bytes.len() as u64);
+        let pause = inner.bytes.lock().take(now, bytes.len() as u64);
         self.due = now + pause;
         Ok(Some(bytes))
     }

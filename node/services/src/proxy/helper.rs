@@ -70,7 +70,7 @@ enum Held {
 
 /// Records the state of the process, and kills it if it should no longer run.
 fn hold(held: &Mutex<Held>, now: Held) {
-    let mut held = held.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut held = held.lock();
     let end = match (*held, now) {
         // In the first case it was cancelled before it started.
         (Held::Over, Held::Running(child)) | (Held::Running(child), Held::Over) => Some(child),

@@ -123,7 +123,7 @@ impl Network for Town {
     }
 
     fn connect(&self, to: SocketAddr) -> Connecting<'_> {
-        self.dialled.lock().unwrap().push(to.ip());
+        self.dialled.lock().push(to.ip());
         let real = if to.port() == 443 { self.secure } else { self.plain };
         Box::pin(TcpStream::connect(real))
     }
@@ -182,11 +182,11 @@ impl Evil {
     }
 
     pub(crate) fn asked(&self) -> Vec<Asked> {
-        self.asked.lock().unwrap().clone()
+        self.asked.lock().clone()
     }
 
     fn dialled(&self) -> Vec<String> {
-        self.town.dialled.lock().unwrap().iter().map(ToString::to_string).collect()
+        self.town.dialled.lock().iter().map(ToString::to_string).collect()
     }
 }
 
@@ -266,7 +266,7 @@ async fn read(stream: &mut (impl AsyncRead + Unpin), asked: &Mutex<Vec<Asked>>) 
     let mut body = vec![0; length];
     stream.read_exact(&mut body).await.ok()?;
     request.body = String::from_utf8(body).unwrap();
-    let mut asked = asked.lock().unwrap();
+    let mut asked = asked.lock();
     request.number = asked.len();
     asked.push(request.clone());
     Some(request)

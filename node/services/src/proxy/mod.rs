@@ -183,13 +183,13 @@ impl UpstreamClient {
     /// The error of the last request; `None` if it got a response, or there was none.
     #[must_use]
     pub fn last_error(&self) -> Option<UpstreamError> {
-        self.0.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.last_error.lock().clone()
     }
 
     /// The remaining pause, after failures or at the upstream's request.
     #[must_use]
     pub fn pause_left(&self) -> Option<Duration> {
-        self.0.health.lock().unwrap_or_else(PoisonError::into_inner).pause_left(self.0.seams.clock.monotonic())
+        self.0.health.lock().pause_left(self.0.seams.clock.monotonic())
     }
 
     /// The client's configuration.
@@ -202,13 +202,13 @@ impl UpstreamClient {
     #[must_use]
     pub fn standing(&self) -> UpstreamStatistics {
         let inner = &*self.0;
-        let health = *inner.health.lock().unwrap_or_else(PoisonError::into_inner);
+        let health = *inner.health.lock();
         UpstreamStatistics {
             requests: inner.pool.requests.load(Ordering::Relaxed),
             bytes: inner.pool.bytes.load(Ordering::Relaxed),
             failures: inner.failures.load(Ordering::Relaxed),
             resting: health.is_resting(inner.seams.clock.monotonic()),
-            allowance: *inner.allowance.lock().unwrap_or_else(PoisonError::into_inner),
+            allowance: *inner.allowance.lock(),
             connections: inner.pool.in_use(),
             waits: inner.pool.waits.load(Ordering::Relaxed),
             waited: Duration::from_millis(inner.pool.waited.load(Ordering::Relaxed)),

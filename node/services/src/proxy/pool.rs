@@ -221,7 +221,7 @@ impl Pool {
 
     /// Takes the most recently used idle connection to an origin.
     fn rested(&self, origin: &RemoteOrigin) -> Option<Connection> {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         let connection = idle.get_mut(origin).and_then(Vec::pop);
         idle.retain(|_, there| !there.is_empty());
         connection
@@ -230,7 +230,7 @@ impl Pool {
     /// Keeps a connection for the next request, and schedules its expiry.
     fn rest(self: &Arc<Self>, origin: &RemoteOrigin, mut connection: Connection) {
         connection.used = self.clock.monotonic();
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         if idle.values().map(Vec::len).sum::<usize>() >= MAX_IDLE {
             return;
         }
@@ -245,7 +245,7 @@ impl Pool {
     /// Closes expired idle connections, and returns whether any are left.
     fn swept(&self) -> bool {
         let now = self.clock.monotonic();
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         for there in idle.values_mut() {
             there.retain(|connection| now.saturating_sub(connection.used) < IDLE_TIME);
         }

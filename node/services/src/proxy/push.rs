@@ -221,7 +221,7 @@ impl UpstreamClient {
 
     fn take_bytes(&self, count: u64) -> std::time::Duration {
         let now = self.0.seams.clock.monotonic();
-        self.0.bytes.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take(now, count)
+        self.0.bytes.lock().take(now, count)
     }
 
     /// Ends an upload with its last bytes, which may be none.

@@ -55,7 +55,7 @@ pub(crate) fn bare_tls(trust: &Trust, clock: Arc<dyn Clock>) -> Result<ClientCon
 /// Returns the operating system's roots. They are read at most once a minute, since every webhook needs them.
 fn known(now: Timestamp) -> Arc<RootCertStore> {
     static LAST: Mutex<Option<(Timestamp, Arc<RootCertStore>)>> = Mutex::new(None);
-    let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut last = LAST.lock();
     if let Some((_, roots)) = last.as_ref().filter(|(read, _)| read.0.abs_diff(now.0) < 60_000) {
         return Arc::clone(roots);
     }

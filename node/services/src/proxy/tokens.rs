@@ -117,7 +117,7 @@ impl Tokens {
         scope: &str,
         refused: Option<&HeaderValue>,
     ) -> Result<Option<HeaderValue>, UpstreamError> {
-        let scheme = self.scheme.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let scheme = self.scheme.lock().clone();
         let Some(scheme) = scheme else { return Ok(None) };
         let (place, scope) = match &*scheme {
             Scheme::Basic => (&self.origin, scope),
@@ -132,7 +132,7 @@ impl Tokens {
             }
             Some(Known::Refusal(_)) => true,
             Some(Known::Token(_)) | None => {
-                refused.is_some() || self.limited.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+                refused.is_some() || self.limited.lock().is_some()
             }
         };
         // A changed login takes effect at once.
@@ -168,7 +168,7 @@ impl Tokens {
     /// wrong or insufficient.
     pub(super) async fn not_taken(&self, scope: &str, shown: &HeaderValue, why: UpstreamError) {
         let is_basic =
-            matches!(self.scheme.lock().unwrap_or_else(PoisonError::into_inner).as_deref(), Some(Scheme::Basic));
+            matches!(self.scheme.lock().as_deref(), Some(Scheme::Basic));
         let Ok(login) = self.keyring.login(&self.origin, false).await else { return };
         if is_basic && login.as_ref().and_then(basic).as_ref() == Some(shown) {
             let until = self.clock.monotonic() + DENIED;
@@ -178,11 +178,11 @@ impl Tokens {
 
     /// Clears all tokens and rejections, because the login has gained rights.
     pub(super) fn forget(&self) {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.kept.lock().clear();
     }
 
     fn kept(&self, scope: &str) -> Kept {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock();
         if kept.len() >= MAX_SCOPES && !kept.contains_key(scope) {
             kept.clear();
         }
@@ -202,7 +202,7 @@ impl Tokens {
                 Scheme::Bearer { realm: self.realm(&realm)?, service, scope }
             }
         };
-        *self.scheme.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(scheme));
+        *self.scheme.lock() = Some(Arc::new(scheme));
         Ok(true)
     }
 
@@ -281,7 +281,7 @@ impl Tokens {
         let is_limited = |(at, refusal): &(RemoteOrigin, Refusal)| {
             if *at == realm.origin { refusal.of(login, since) } else { None }
         };
-        if let Some(why) = self.limited.lock().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(is_limited) {
+        if let Some(why) = self.limited.lock().as_ref().and_then(is_limited) {
             return Err(why);
         }
         let outcome = self.asked(pool, realm, service, scope, login).await;
@@ -290,7 +290,7 @@ impl Tokens {
             let until = self.clock.monotonic() + after;
             (realm.origin.clone(), Refusal { login: login.cloned(), until, why: why.clone() })
         });
-        *self.limited.lock().unwrap_or_else(PoisonError::into_inner) = limited;
+        *self.limited.lock() = limited;
         outcome
     }
 

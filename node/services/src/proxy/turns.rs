@@ -45,14 +45,14 @@ impl Inner {
         let _next = self.wait_in(&self.turns.rate, party, longest).await?;
         let now = self.seams.clock.monotonic();
         // The request is counted only after the wait, so a caller that disconnects does not use up the rate.
-        let mut preview = *self.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut preview = *self.requests.lock();
         let wait =
             preview.take_within(now, 1, longest).ok_or_else(|| late(&self.terms.origin, Stage::Turn, longest))?;
         if !wait.is_zero() {
             self.pool.note_wait(wait);
             self.seams.clock.sleep(wait).await;
         }
-        *self.requests.lock().unwrap_or_else(PoisonError::into_inner) = preview;
+        *self.requests.lock() = preview;
         Ok(())
     }
 

@@ -159,9 +159,9 @@ impl UpstreamClient {
     pub(super) fn note_outcome(&self, error: Option<&UpstreamError>) {
         match error {
             Some(error) => self.0.note(self.1, error),
-            None => self.0.health.lock().unwrap_or_else(PoisonError::into_inner).answered(),
+            None => self.0.health.lock().answered(),
         }
-        *self.0.last_error.lock().unwrap_or_else(PoisonError::into_inner) = error.cloned();
+        *self.0.last_error.lock() = error.cloned();
     }
 }
 

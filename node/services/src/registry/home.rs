@@ -59,19 +59,19 @@ pub(super) struct HomeShares {
 
 impl HomeShares {
     fn is_over_rate(&self, peer: NodeKey, now: Duration) -> bool {
-        let used = self.used_until.lock().unwrap_or_else(PoisonError::into_inner);
+        let used = self.used_until.lock();
         used.get(&peer).is_some_and(|until| *until > now + EACH_RECORD * RECORDS_AT_ONCE)
     }
 
     fn count(&self, peer: NodeKey, records: usize, now: Duration) {
-        let mut used = self.used_until.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used = self.used_until.lock();
         let until = used.entry(peer).or_default();
         *until = now.max(*until) + EACH_RECORD * u32::try_from(records).unwrap_or(RECORDS_AT_ONCE);
     }
 
     async fn take(&self, peer: NodeKey, party: Party) -> Option<WorkSlot> {
         let places = {
-            let mut by_site = self.places.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut by_site = self.places.lock();
             by_site.entry(peer).or_insert_with(|| WorkSlots::new(FROM_SITE)).clone()
         };
         places.take(party).await.ok()

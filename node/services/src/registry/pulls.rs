@@ -38,7 +38,7 @@ impl PullLog {
     }
 
     fn add(&self, key: Key, count: u64, at: Timestamp) {
-        let mut counted = self.counted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counted = self.counted.lock();
         if counted.len() >= MAX_COUNTED && !counted.contains_key(&key) {
             self.dropped.fetch_add(count, Ordering::Relaxed);
             return;
@@ -63,7 +63,7 @@ impl PullLog {
         if dropped > 0 {
             tracing::warn!(dropped, "some pulls were not counted: too many different manifests were pulled at once");
         }
-        let counted = std::mem::take(&mut *self.counted.lock().unwrap_or_else(PoisonError::into_inner));
+        let counted = std::mem::take(&mut *self.counted.lock());
         let pulled =
             |((repository, digest, tag), (count, last))| ManifestPulls { repository, digest, tag, count, last };
         let mut waiting: Vec<ManifestPulls> = counted.into_iter().map(pulled).collect();

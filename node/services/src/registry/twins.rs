@@ -92,7 +92,7 @@ impl TwinProjects {
     /// Returns a message for each blocked merge.
     #[must_use]
     pub fn waiting(&self) -> Vec<String> {
-        let waits = self.waits.lock().unwrap_or_else(PoisonError::into_inner);
+        let waits = self.waits.lock();
         waits.iter().map(|(name, why)| format!("project {name} was made twice: {why}")).collect()
     }
 
@@ -119,7 +119,7 @@ impl TwinProjects {
             done.insert((scope, meant.scope));
             self.keep(&done).await?;
         }
-        *self.waits.lock().unwrap_or_else(PoisonError::into_inner) = waits;
+        *self.waits.lock() = waits;
         Ok(())
     }
 

@@ -41,7 +41,7 @@ pub(super) struct KeyFetches(Mutex<HashMap<KeyOrigin, LastFetch>>);
 
 impl KeyFetches {
     fn all(&self) -> MutexGuard<'_, HashMap<KeyOrigin, LastFetch>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -31,14 +31,14 @@ struct Go(Mutex<usize>, Condvar);
 
 impl Go {
     fn let_end(&self, surveys: usize) {
-        *self.0.lock().unwrap() += surveys;
+        *self.0.lock() += surveys;
         self.1.notify_all();
     }
 
     fn wait(&self) {
         // Bounded, so that a test that fails ends.
         let longest = Duration::from_secs(30);
-        let (mut may_end, _) = self.1.wait_timeout_while(self.0.lock().unwrap(), longest, |left| *left == 0).unwrap();
+        let (mut may_end, _) = self.1.wait_timeout_while(self.0.lock(), longest, |left| *left == 0).unwrap();
         *may_end = may_end.saturating_sub(1);
     }
 }

@@ -34,7 +34,7 @@ async fn receiver(status: impl Fn() -> u16 + Send + 'static) -> (u16, Received) 
             let mut request = Answer::read(head.as_bytes());
             request.body = vec![0; request.header("content-length").map_or(0, |length| length.parse().unwrap())];
             let (_, status) = (stream.read_exact(&mut request.body).await, status());
-            kept.lock().unwrap().push((status, request));
+            kept.lock().push((status, request));
             let rest = "Location: /moved\r\nConnection: close\r\nContent-Length: 8\r\n\r\ninternal";
             let _ = stream.write_all(format!("HTTP/1.1 {status} internal\r\n{rest}").as_bytes()).await;
         }
@@ -93,10 +93,10 @@ async fn a_receiver_that_is_down_for_a_day_gets_each_event_in_order_afterwards()
         edge.push_image("team/app", Some(tag), tag).await;
     }
     edge.send_webhooks(Arc::new(clock));
-    let arrived = || received.lock().unwrap().iter().filter(|(status, _)| *status == 200).count();
+    let arrived = || received.lock().iter().filter(|(status, _)| *status == 200).count();
     until("all events", async || arrived() >= 30 && edge.shown(&path).await["delivery"]["pending"] == 0).await;
 
-    let all = std::mem::take(&mut *received.lock().unwrap());
+    let all = std::mem::take(&mut *received.lock());
     let (refused, taken) = all.split_at(all.len() - 30);
     let tag = |(_, request): &(u16, Answer)| request.json()["event_data"]["resources"][0]["tag"].take();
     assert_eq!(json!(taken.iter().map(tag).collect::<Vec<_>>()), json!(tags));
@@ -124,11 +124,11 @@ async fn a_private_address_needs_the_setting_and_no_redirect_or_answer_gets_thro
         assert!(result["message"].as_str().unwrap().contains("webhook_allowed_networks"), "{front}: {result}");
         paths.push(path);
     }
-    assert!(received.lock().unwrap().is_empty());
+    assert!(received.lock().is_empty());
     edge.allow_loopback().await;
     let result = tested(&paths[0]).await;
     assert!(result["delivered"] == false && result["message"].as_str().unwrap().contains("307"), "{result}");
-    assert!(!result.to_string().contains("internal") && received.lock().unwrap().len() == 1, "{result}");
+    assert!(!result.to_string().contains("internal") && received.lock().len() == 1, "{result}");
     edge.drain().await;
     let log = edge.shown("/auditlog-exts?q=resource_type%3Dwebhook").await.to_string();
     let entries = edge.app.parts.registry.upkeep_for_tests().audit().after(0, 1000).await.unwrap();
@@ -172,8 +172,8 @@ async fn a_receiver_that_never_answers_delays_no_other_and_each_type_arrives() {
     let mut arrives = async |types: &[&'static str]| {
         edge.drain().await;
         expected.extend_from_slice(types);
-        until("the events", async || received.lock().unwrap().len() >= expected.len()).await;
-        let all: Vec<_> = received.lock().unwrap().iter().map(|(_, request)| request.json()).collect();
+        until("the events", async || received.lock().len() >= expected.len()).await;
+        let all: Vec<_> = received.lock().iter().map(|(_, request)| request.json()).collect();
         assert_eq!(json!(all.iter().map(|body| &body["type"]).collect::<Vec<_>>()), json!(expected));
         all.last().unwrap()["event_data"].clone()
     };
@@ -214,7 +214,7 @@ async fn the_body_of_terraforms_provider_works_and_a_secret_does_not_follow_a_ne
     let path = format!("{POLICIES}/{}", number(&edge.order("POST", POLICIES, body.clone()).await));
     let sent = async || {
         assert_eq!(edge.order("POST", &format!("{path}/test"), Value::Null).await.json()["delivered"], true);
-        received.lock().unwrap().pop().unwrap().1
+        received.lock().pop().unwrap().1
     };
     let request = sent().await;
     assert!(request.head.starts_with("POST /a?b=c ") && request.json()["specversion"] == "1.0", "{request:?}");

@@ -153,7 +153,7 @@ impl AuditSink {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Queues an entry. Never waits for the disk.

@@ -453,7 +453,7 @@ impl DirSync {
     }
 
     fn lock(&self) -> MutexGuard<'_, SyncState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
@@ -536,7 +536,7 @@ mod tests {
             let (sync, log) = (Arc::clone(&sync), Arc::clone(&log));
             move || {
                 sync.run(|| {
-                    log.lock().unwrap().push("second");
+                    log.lock().push("second");
                     Ok(())
                 })
             }
@@ -550,13 +550,13 @@ mod tests {
                     tell.send(inner()).unwrap();
                 })
                 .unwrap();
-            log.lock().unwrap().push("first");
+            log.lock().push("first");
             second = Some(told);
             Ok(())
         })
         .unwrap();
         second.unwrap().recv().unwrap().unwrap();
-        assert_eq!(*log.lock().unwrap(), ["first", "second"]);
+        assert_eq!(*log.lock(), ["first", "second"]);
     }
 
     #[tokio::test]

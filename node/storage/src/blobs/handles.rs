@@ -56,7 +56,7 @@ impl Default for Handles {
 impl Handles {
     fn shard(&self, digest: &Digest) -> std::sync::MutexGuard<'_, Shard> {
         let shard = usize::from(digest.hash()[0]) % SHARDS;
-        self.shards[shard].lock().unwrap_or_else(PoisonError::into_inner)
+        self.shards[shard].lock()
     }
 
     fn tick(&self) -> u64 {
@@ -143,7 +143,7 @@ mod tests {
             let began = handles.get(&digest, Duration::ZERO).unwrap_err();
             handles.keep(&digest, &blob(&scratch, 1), began);
         }
-        let kept: usize = handles.shards.iter().map(|shard| shard.lock().unwrap().open.len()).sum();
+        let kept: usize = handles.shards.iter().map(|shard| shard.lock().open.len()).sum();
         assert!(kept <= KEPT && kept > KEPT / 2, "{kept}");
     }
 }

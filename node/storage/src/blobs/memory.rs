@@ -35,7 +35,7 @@ impl MemoryBlobs {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Stores bytes without verifying the digest, so that tests can simulate corruption and orphaned files.

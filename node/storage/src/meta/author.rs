@@ -133,12 +133,12 @@ impl Author {
     /// Its current membership.
     #[must_use]
     pub fn membership(&self) -> Arc<MeshMembership> {
-        Arc::clone(&self.membership.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.membership.read())
     }
 
     /// Switches to another of this node's grants. The proof of that grant must already be stored.
     pub fn adopt(&self, membership: MeshMembership) {
-        *self.membership.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(membership);
+        *self.membership.write() = Arc::new(membership);
     }
 
     /// Returns the era in which this node writes tags of a project in `mode`. Fails with the home site's name if only

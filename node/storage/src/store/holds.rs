@@ -98,7 +98,7 @@ impl Store {
         report: &mut GcReport,
         stop: Stop<'_>,
     ) -> Result<(), StoreError> {
-        let watch = || self.hold_watch.lock().unwrap_or_else(PoisonError::into_inner);
+        let watch = || self.hold_watch.lock();
         let expired = watch().clock.expired_through(self.leases.hold, self.now(), self.clock.monotonic());
         // The parts of an index stay as long as it does, and go in the second round.
         for _ in 0..if mode == GcMode::Dry { 1 } else { 2 } {

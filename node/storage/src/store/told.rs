@@ -36,7 +36,7 @@ impl Told {
 
     /// Records that a client is about to get a response that the blob exists.
     pub(super) fn note(&self, repository: &RepositoryName, digest: &Digest, until: Timestamp, now: Timestamp) {
-        let mut answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut answers = self.0.lock();
         if answers.until.len() >= MOST {
             answers.until.retain(|_, until| *until > now);
         }
@@ -49,7 +49,7 @@ impl Told {
 
     /// Records that no pusher to this repository relies on the blob any more.
     pub(super) fn forget(&self, repository: &RepositoryName, digest: &Digest) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).until.remove(&key(repository, digest));
+        self.0.lock().until.remove(&key(repository, digest));
     }
 
     /// Whether a blob committed at `committed` may have been reported as existing less than `lease` ago.
@@ -60,7 +60,7 @@ impl Told {
         lease: Duration,
         now: Timestamp,
     ) -> bool {
-        let answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let answers = self.0.lock();
         let unknown = committed < answers.since && answers.since.plus(lease) > now;
         unknown || answers.until.range((*digest, [0; 32])..=(*digest, [0xff; 32])).any(|(_, until)| *until > now)
     }

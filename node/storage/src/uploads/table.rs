@@ -239,7 +239,7 @@ impl Home {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     /// Runs blocking work. If the caller is gone, the result is dropped before the scope counts the work as done, so

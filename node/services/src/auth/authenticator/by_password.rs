@@ -295,11 +295,11 @@ impl Authenticator {
     }
 
     pub(super) fn checked(&self) -> MutexGuard<'_, Checked> {
-        self.checked.lock().unwrap_or_else(PoisonError::into_inner)
+        self.checked.lock()
     }
 
     pub(in crate::auth) fn failures(&self) -> MutexGuard<'_, Backoff> {
-        self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
+        self.backoff.lock()
     }
 
     /// Clears all recorded failures.

@@ -72,11 +72,11 @@ pub(super) fn party_of(address: Option<std::net::IpAddr>) -> Party {
 
 impl Contacts {
     pub(super) fn unanswered(&self) -> MutexGuard<'_, BTreeMap<Option<u32>, (Duration, bool)>> {
-        self.unanswered.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unanswered.lock()
     }
 
     pub(super) fn directories(&self) -> MutexGuard<'_, BTreeMap<u32, DirectoryContact>> {
-        self.directories.lock().unwrap_or_else(PoisonError::into_inner)
+        self.directories.lock()
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) struct LateChecks {
 
 impl LateChecks {
     fn waiting(&self) -> MutexGuard<'_, VecDeque<LateCheck>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     pub(super) fn add(&self, check: LateCheck) {

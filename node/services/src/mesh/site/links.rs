@@ -62,7 +62,7 @@ struct Round {
 
 impl Round {
     fn next(&self, now: Duration) -> Option<NodeKey> {
-        self.due.lock().unwrap_or_else(PoisonError::into_inner).pop_front().filter(|_| now < self.until)
+        self.due.lock().pop_front().filter(|_| now < self.until)
     }
 }
 
@@ -78,7 +78,7 @@ pub(super) struct LinkReports(Mutex<State>);
 
 impl LinkReports {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -99,7 +99,7 @@ impl Site {
     }
 
     fn tries(&self) -> std::sync::MutexGuard<'_, Tries> {
-        self.tries.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.tries.lock()
     }
 
     async fn grant(

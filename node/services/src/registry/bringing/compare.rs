@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::board::{Attempts, Missing, Share};
 use super::changes::Recheck;
-use super::{PolicyKey, locked};
+use super::{PolicyKey};
 use crate::directory::ProjectEntry;
 use crate::registry::placement::PlacementView;
 use crate::registry::{InternalFault, Registry, ShelfError};
@@ -142,7 +142,7 @@ impl Registry {
 
     /// Sums the sizes, minus the bytes that paused downloads have already fetched.
     pub(super) fn bytes_to_go(&self, parts: impl Iterator<Item = (Digest, u64)>) -> u64 {
-        let partial = locked(&self.bringing.partial);
+        let partial = self.bringing.partial.lock();
         parts
             .map(|(digest, size)| size.saturating_sub(*partial.get(&digest).unwrap_or(&0)))
             .fold(0, u64::saturating_add)

@@ -15,7 +15,7 @@ use super::changes::{Changes, Recheck};
 use super::compare::fingerprint;
 use super::meter::PolicyMeter;
 use super::status::Published;
-use super::{ReplicateJob, locked};
+use super::{ReplicateJob};
 use crate::mesh::roster::SiteRoster;
 use crate::registry::jobs::ScrubJob;
 use crate::registry::placement::PlacementView;
@@ -123,7 +123,7 @@ impl Registry {
         self.read_changes(&mut follower.changes).await?;
         self.directory.refresh().await?;
         let view = self.notice_inputs(follower).await?;
-        for name in std::mem::take(&mut *locked(&self.bringing.pulled)) {
+        for name in std::mem::take(&mut *self.bringing.pulled.lock()) {
             follower.changes.repositories.entry(name).or_default();
         }
         for (name, recheck) in std::mem::take(&mut follower.changes.repositories) {
@@ -247,7 +247,7 @@ impl Registry {
             work.shares.retain(|_, share| share.serial >= first_serial);
         }
         if board.policies.values().flat_map(|work| work.shares.values()).all(|share| share.missing.is_empty()) {
-            locked(&self.bringing.partial).clear();
+            self.bringing.partial.lock().clear();
         }
     }
 

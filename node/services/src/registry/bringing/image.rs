@@ -16,7 +16,6 @@ use tokio::sync::watch;
 use wire::replication_status::ReplicationState as State;
 
 use super::board::{Claim, Outcome};
-use super::locked;
 use super::meter::{Allowance, PolicyMeter};
 use crate::fetch::{DownloadPace, FetchError, SourceError, SourceFuture};
 use crate::registry::Registry;
@@ -108,7 +107,7 @@ impl DownloadPace for ImagePace {
         self.meter.arrived(bytes);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         if self.is_for_image.load(Ordering::Relaxed) {
-            locked(&self.registry.bringing.partial).insert(*digest, offset);
+            self.registry.bringing.partial.lock().insert(*digest, offset);
         }
         if let Some(metrics) = self.registry.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
             metrics.replication.fetched_bytes.inc_by(bytes);
@@ -189,7 +188,7 @@ impl Registry {
     ) -> Option<FetchError> {
         pace.is_for_image.store(true, Ordering::Relaxed);
         loop {
-            let ImagePart { digest, is_manifest, .. } = locked(parts).pop_front()?;
+            let ImagePart { digest, is_manifest, .. } = parts.lock().pop_front()?;
             let pace: Arc<dyn DownloadPace> = Arc::<ImagePace>::clone(pace);
             let fetched = if is_manifest {
                 self.fetch.paced_manifest(&claim.repository, &digest, pace).await
@@ -197,7 +196,7 @@ impl Registry {
                 Box::pin(self.fetch.paced_blob(&claim.repository, &digest, pace)).await
             };
             if !matches!(fetched, Err(FetchError::Unreachable(_))) {
-                locked(&self.bringing.partial).remove(&digest);
+                self.bringing.partial.lock().remove(&digest);
             }
             if let Err(error) = fetched {
                 return Some(error);

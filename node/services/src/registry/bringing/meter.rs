@@ -15,7 +15,7 @@ use storage::Store;
 use storage::meta::MetaError;
 use wire::replication_status::ReplicationState as State;
 
-use super::{PolicyKey, Windows, locked};
+use super::{PolicyKey, Windows};
 
 /// Ranges begin at multiples of this.
 const GROUP: u64 = protocol::tree::GROUP as u64;
@@ -145,12 +145,12 @@ impl PolicyMeter {
     }
 
     pub(super) fn policy(&self) -> Arc<PlacementPolicy> {
-        Arc::clone(&locked(&self.readings).policy)
+        Arc::clone(&self.readings.lock().policy)
     }
 
     /// Sets the current version of the policy. Returns whether it changed.
     pub(super) fn set_policy(&self, policy: &PlacementPolicy) -> bool {
-        let mut readings = locked(&self.readings);
+        let mut readings = self.readings.lock();
         let is_other = *readings.policy != *policy;
         if readings.ledger.created != policy.created {
             (readings.ledger, readings.stored) = (Ledger { created: policy.created, ..Ledger::default() }, 0);
@@ -163,7 +163,7 @@ impl PolicyMeter {
 
     /// Returns the reason that transfers are blocked now, and the time the block ends.
     pub(super) fn barrier(&self, now: Timestamp) -> Option<(State, Option<Timestamp>)> {
-        let mut readings = locked(&self.readings);
+        let mut readings = self.readings.lock();
         readings.turn_month(now);
         match &readings.windows {
             _ if readings.policy.disabled => Some((State::Disabled, None)),
@@ -180,25 +180,25 @@ impl PolicyMeter {
 
     /// Returns the last scheduled or manual start of this version of the policy; zero if there was none.
     pub(super) fn last_start(&self, now: Timestamp) -> Timestamp {
-        let Readings { policy, windows, ledger, .. } = &*locked(&self.readings);
+        let Readings { policy, windows, ledger, .. } = &*self.readings.lock();
         let scheduled = windows.as_ref().and_then(|windows| windows.last_start(now)).filter(|at| *at >= policy.updated);
         let by_hand = ledger.started.filter(|(version, _)| *version == policy.updated).map(|(_, at)| at);
         scheduled.max(by_hand).unwrap_or_default()
     }
 
     pub(super) fn next_start(&self, now: Timestamp) -> Option<Timestamp> {
-        locked(&self.readings).windows.as_ref()?.next_start(now)
+        self.readings.lock().windows.as_ref()?.next_start(now)
     }
 
     /// Records a manual start. Once saved, it survives a restart.
     pub(super) fn start(&self, at: Timestamp) {
-        let mut readings = locked(&self.readings);
+        let mut readings = self.readings.lock();
         readings.ledger.started = Some((readings.policy.updated, at));
     }
 
     /// Requests the next range of content that has `left` bytes to go.
     pub(super) fn allow(&self, left: u64) -> Allowance {
-        let (mut readings, now) = (locked(&self.readings), self.clock.monotonic());
+        let (mut readings, now) = (self.readings.lock(), self.clock.monotonic());
         readings.turn_month(self.clock.now());
         let (rate, budget) = (readings.policy.rate, readings.policy.monthly_bytes);
         let step = if budget == 0 { MAX_STEP } else { (budget / STEPS).min(MAX_STEP) };
@@ -226,14 +226,14 @@ impl PolicyMeter {
 
     /// Refunds bytes that were allowed but not sent.
     pub(super) fn give_back(&self, bytes: u64) {
-        let mut readings = locked(&self.readings);
+        let mut readings = self.readings.lock();
         readings.ledger.bytes = readings.ledger.bytes.saturating_sub(bytes);
         readings.last_range.1 = readings.last_range.1.saturating_sub(bytes);
     }
 
     /// Whether the stored count differs from the true one.
     pub(super) fn is_unsaved(&self) -> bool {
-        let readings = locked(&self.readings);
+        let readings = self.readings.lock();
         readings.stored != readings.ledger.bytes
     }
 
@@ -241,14 +241,14 @@ impl PolicyMeter {
     pub(super) async fn save(&self, store: &Store, ahead: u64) -> Result<(), MetaError> {
         let _turn = self.saving.lock().await;
         let ledger = {
-            let mut readings = locked(&self.readings);
+            let mut readings = self.readings.lock();
             let bytes = readings.ledger.bytes.saturating_add(ahead);
             readings.stored = readings.stored.min(bytes);
             Ledger { bytes, ..readings.ledger }
         };
         let row = serde_json::to_vec(&ledger).map_err(|error| MetaError::Engine(error.to_string()))?;
         store.meta().put_locals(vec![(self.name.clone(), Some(row))]).await?;
-        let mut readings = locked(&self.readings);
+        let mut readings = self.readings.lock();
         if readings.ledger.month == ledger.month {
             readings.stored = ledger.bytes;
         }
@@ -256,12 +256,12 @@ impl PolicyMeter {
     }
 
     pub(super) fn month_bytes(&self) -> u64 {
-        locked(&self.readings).ledger.bytes
+        self.readings.lock().ledger.bytes
     }
 
     /// Counts bytes for the speed.
     pub(super) fn arrived(&self, bytes: u64) {
-        let (mut readings, now) = (locked(&self.readings), self.clock.monotonic());
+        let (mut readings, now) = (self.readings.lock(), self.clock.monotonic());
         let total = readings.arrived.map_or(0, |(_, total)| total) + bytes;
         if readings.arrived.is_none_or(|(last, _)| now > last + SPEED_PERIOD) {
             readings.samples = [(now, total); 2];
@@ -272,12 +272,12 @@ impl PolicyMeter {
     }
 
     pub(super) fn is_moving(&self) -> bool {
-        locked(&self.readings).arrived.is_some_and(|(last, _)| self.clock.monotonic() < last + MOVING)
+        self.readings.lock().arrived.is_some_and(|(last, _)| self.clock.monotonic() < last + MOVING)
     }
 
     /// The recent speed in bytes per second; `None` while unknown.
     pub(super) fn speed(&self) -> Option<u64> {
-        let (readings, now) = (locked(&self.readings), self.clock.monotonic());
+        let (readings, now) = (self.readings.lock(), self.clock.monotonic());
         let rate = Some(readings.policy.rate).filter(|rate| *rate > 0);
         let (since, before) = readings.samples[0];
         let millis = u64::try_from(now.saturating_sub(since).as_millis()).ok().filter(|millis| *millis >= 1000);
@@ -301,13 +301,13 @@ mod tests {
                 Allowance::Bytes(bytes) => taken += bytes,
                 Allowance::Wait(wait) => clock.step(wait.max(Duration::from_millis(1))),
                 Allowance::Save(ahead) => {
-                    let mut readings = locked(&meter.readings);
+                    let mut readings = meter.readings.lock();
                     readings.stored = readings.ledger.bytes + ahead;
                 }
                 Allowance::BudgetUsed => break,
             }
         }
-        (taken, locked(&meter.readings).stored)
+        (taken, meter.readings.lock().stored)
     }
 
     #[test]

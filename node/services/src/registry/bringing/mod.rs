@@ -64,13 +64,9 @@ pub(super) struct BringingState {
     starting: tokio::sync::Mutex<()>,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Registry {
     fn board(&self) -> MutexGuard<'_, board::Board> {
-        locked(&self.bringing.board)
+        self.bringing.board.lock()
     }
 
     /// Waits until the work queue reflects everything committed before this call. Returns `false` on timeout.
@@ -87,7 +83,7 @@ impl Registry {
     /// Schedules a new comparison of the repositories whose pulls were just stored.
     pub(super) fn notice_pulls(&self, repositories: BTreeSet<RepositoryName>) {
         if !repositories.is_empty() && self.placement_rules().all().any(|(_, rule)| rule.depends_on_pulls()) {
-            locked(&self.bringing.pulled).extend(repositories);
+            self.bringing.pulled.lock().extend(repositories);
             self.bringing.wake.notify_one();
         }
     }

@@ -26,7 +26,7 @@ use wire::replication_status::{PolicyAtSite, PolicyStatus, ReplicationState as S
 
 use super::last_known::LastReport;
 use super::status::MAX_LAGGING;
-use super::{PolicyKey, locked};
+use super::{PolicyKey};
 use crate::mesh::services::{PLACEMENT_HEAD, PlacementReports};
 use crate::policy::AdminPermit;
 use crate::registry::Registry;
@@ -284,7 +284,7 @@ impl Registry {
         for _ in 0..tasks {
             let (this, shared, tell) = (self.clone(), Arc::clone(&shared), tell.clone());
             self.scope.spawn("status of replication", async move {
-                let next = || locked(&shared.0).pop_front().filter(|_| this.clock.monotonic() < until);
+                let next = || shared.0.lock().pop_front().filter(|_| this.clock.monotonic() < until);
                 while let Some((site, question)) = next() {
                     let answer = tokio::select! {
                         answer = Box::pin(this.ask_site(site, &question)) => answer,

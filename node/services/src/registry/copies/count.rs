@@ -37,7 +37,7 @@ struct CountInputs {
 impl Registry {
     /// The last count; `None` before the first, and at a site that does not count.
     pub(in crate::registry) fn copy_counts(&self) -> Option<CopyCounts> {
-        self.copies.counts.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.copies.counts.lock().clone()
     }
 
     /// Keeps the count current, as long as it is polled.
@@ -90,7 +90,7 @@ impl Registry {
                 ]
             }));
         }
-        *self.copies.counts.lock().unwrap_or_else(PoisonError::into_inner) = counts;
+        *self.copies.counts.lock() = counts;
     }
 
     async fn count_copies(&self, offline: &BTreeSet<NodeKey>) -> Result<CopyCounts, ShelfError> {

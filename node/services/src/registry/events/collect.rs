@@ -14,7 +14,7 @@ use storage::meta::MetaError;
 
 use super::queue::{HEADS, QueueHead, QueuedEvent, WebhookQueue, max_pending};
 use super::reader::{EventBatch, EventCursor, FoundEvent};
-use super::{ALLOWED_NETWORKS, EACH_SITE, locked, row};
+use super::{ALLOWED_NETWORKS, EACH_SITE, row};
 use crate::directory::{DirectorySnapshot, StoredItem};
 use crate::registry::Registry;
 
@@ -160,7 +160,7 @@ impl Collector<'_> {
 
     fn start(&self, queue: WebhookQueue) {
         let (head, queue) = (queue.head(), Arc::new(queue));
-        locked(&self.registry.events.queues).insert((head.scope, head.id), Arc::clone(&queue));
+        self.registry.events.queues.lock().insert((head.scope, head.id), Arc::clone(&queue));
         self.registry.start_sender(queue, Arc::clone(&self.clock));
     }
 
@@ -193,10 +193,10 @@ impl Collector<'_> {
         if events.is_empty() || !self.registry.directory.read(are_enabled) {
             return (Vec::new(), rows);
         }
-        let most = max_pending(locked(&self.registry.events.queues).values().map(|queue| queue.pending()).sum());
+        let most = max_pending(self.registry.events.queues.lock().values().map(|queue| queue.pending()).sum());
         for found in events {
             for (key, hook) in self.hooks.range((found.scope, 0)..=(found.scope, u32::MAX)) {
-                let Some(queue) = locked(&self.registry.events.queues).get(key).cloned() else { continue };
+                let Some(queue) = self.registry.events.queues.lock().get(key).cloned() else { continue };
                 if !wants(hook, &queue.head(), found) {
                     continue;
                 }
@@ -229,7 +229,7 @@ impl Collector<'_> {
             let of = |scope| Webhook::all(book, Some(scope)).into_iter().map(move |hook| ((scope, hook.id), hook));
             (book.projects().flat_map(|project| of(project.scope)).collect(), book.configured_text(ALLOWED_NETWORKS))
         });
-        let queues = locked(&registry.events.queues).clone();
+        let queues = registry.events.queues.lock().clone();
         for (key, queue) in queues {
             // A site that no longer sends a webhook still delivers what it has queued.
             if all.get(&key).is_some_and(|hook| queue.is_of(hook) && (registry.sends(hook) || queue.pending() > 0)) {
@@ -240,12 +240,12 @@ impl Collector<'_> {
                 queue.wake.notify_one();
             } else {
                 registry.erase_queue(&queue).await?;
-                locked(&registry.events.queues).remove(&key);
+                registry.events.queues.lock().remove(&key);
             }
         }
         all.retain(|_, hook| registry.sends(hook));
         self.open_queues(&all).await?;
-        if self.cursor.is_some() && locked(&registry.events.queues).is_empty() {
+        if self.cursor.is_some() && registry.events.queues.lock().is_empty() {
             registry.store.meta().put_locals(vec![(CURSOR.into(), None)]).await?;
             (self.cursor, self.saved.0) = (None, None);
         }
@@ -256,7 +256,7 @@ impl Collector<'_> {
     async fn open_queues(&mut self, hooks: &Hooks) -> Result<(), MetaError> {
         let (registry, mut queues) = (self.registry, Vec::new());
         for (&(scope, id), hook) in hooks {
-            if !locked(&registry.events.queues).contains_key(&(scope, id)) {
+            if !registry.events.queues.lock().contains_key(&(scope, id)) {
                 let since = (registry.place_of_webhook((scope, id)).await?, hook.updated);
                 let head = QueueHead { scope, id, created: hook.created, since, last: 0, dropped: 0 };
                 queues.push(WebhookQueue::new(head));

@@ -11,7 +11,7 @@ use wire::webhooks::{RegistryEvent, WebhookDeliveryState, WebhookTestResult};
 
 use super::collect::are_enabled;
 use super::queue::{LOG_LENGTH, QueuedEvent, WebhookQueue};
-use super::{ALLOWED_NETWORKS, locked, payload};
+use super::{ALLOWED_NETWORKS, payload};
 use crate::directory::{DirectoryError, StoredItem};
 use crate::policy::ProjectPermit;
 use crate::proxy::ReceiverUrl;
@@ -80,12 +80,12 @@ pub enum WebhookTestError {
 
 impl Registry {
     fn queue_of(&self, scope: ScopeId, hook: &Webhook) -> Option<Arc<WebhookQueue>> {
-        locked(&self.events.queues).get(&(scope, hook.id)).filter(|queue| queue.is_of(hook)).cloned()
+        self.events.queues.lock().get(&(scope, hook.id)).filter(|queue| queue.is_of(hook)).cloned()
     }
 
     /// Ends the pause of the webhooks with this id.
     pub(in crate::registry) fn retry_webhook(&self, id: u32) {
-        let queues = locked(&self.events.queues);
+        let queues = self.events.queues.lock();
         queues
             .iter()
             .filter(|((_, of), queue)| *of == id && queue.pending() > 0)

@@ -70,10 +70,6 @@ impl Default for EventsState {
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl super::Registry {
     /// The position of the audit log up to which all durable readers have read; `None` if there is no reader.
     pub(super) async fn audit_read_up_to(&self) -> Result<Option<u64>, MetaError> {

@@ -14,7 +14,6 @@ use storage::meta::MetaError;
 use tokio::sync::{Notify, watch};
 use wire::webhooks::RegistryEvent;
 
-use super::locked;
 use crate::registry::Registry;
 
 /// Returns the most pending events for one webhook, given the number pending at the whole site.
@@ -87,11 +86,11 @@ impl WebhookQueue {
     }
 
     pub(super) fn head(&self) -> QueueHead {
-        *locked(&self.head)
+        *self.head.lock()
     }
 
     pub(super) fn set_head(&self, head: QueueHead) {
-        *locked(&self.head) = head;
+        *self.head.lock() = head;
         self.wake.notify_one();
     }
 

@@ -48,7 +48,7 @@ impl Advisories {
 impl Registry {
     /// Adds descriptions and links to findings whose images' reports can be fetched quickly.
     pub(super) async fn describe_findings(&self, items: &mut [(&JudgedImage, VulnerabilityItem)]) {
-        let advisories = || self.findings.advisories.lock().unwrap_or_else(PoisonError::into_inner);
+        let advisories = || self.findings.advisories.lock();
         let wanted: HashSet<String> = items.iter().map(|(_, item)| item.cve_id.clone()).collect();
         let (deadline, mut read) = (self.clock.monotonic() + PATIENCE, HashSet::new());
         for (image, item) in items {

@@ -118,7 +118,7 @@ impl Sheet {
 
 impl Registry {
     fn exports(&self) -> MutexGuard<'_, Vec<Export>> {
-        let mut exports = self.findings.exports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut exports = self.findings.exports.lock();
         exports.retain(|export| self.now().since(export.made) < LIFETIME);
         exports
     }

@@ -30,11 +30,11 @@ struct TestSteps(Arc<Mutex<Vec<IdentityTestStep>>>);
 impl TestSteps {
     fn add(&self, step: &str, passed: bool, outcome: impl Into<String>) {
         let step = IdentityTestStep { step: step.into(), passed, outcome: outcome.into() };
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(step);
+        self.0.lock().push(step);
     }
 
     fn all(&self) -> Vec<IdentityTestStep> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 }
 

@@ -165,7 +165,7 @@ impl Journal {
 
     /// The time is read under the lock, so a change is never dated before an id that was given without it.
     fn times(&self, clock: &dyn Clock) -> (MutexGuard<'_, Times>, Duration) {
-        let mut times = self.times.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut times = self.times.lock();
         let now = clock.monotonic();
         if now.saturating_sub(times.pruned) > KEPT {
             times.pruned = now;
@@ -235,7 +235,7 @@ impl Journal {
             PrincipalKind::Robot(id) => (3, id),
         };
         let cache = || {
-            let mut cache = self.rights.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut cache = self.rights.lock();
             if cache.0 != book.last() {
                 *cache = (book.last(), HashMap::new());
             }

@@ -42,7 +42,7 @@ struct Samples {
 
 impl Recorder {
     fn samples(&self) -> MutexGuard<'_, Samples> {
-        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
+        self.samples.lock()
     }
 }
 

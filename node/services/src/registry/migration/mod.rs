@@ -124,11 +124,11 @@ impl Migration {
 
     /// Returns the current status.
     pub fn now(&self) -> MigrationStatus {
-        self.shown.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.shown.lock().clone()
     }
 
     fn show(&self, change: impl FnOnce(&mut MigrationStatus)) {
-        change(&mut self.shown.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.shown.lock());
     }
 
     /// Makes one pass over everything not yet migrated. Returns whether nothing is left to do.

@@ -37,7 +37,7 @@ pub(super) struct Clients {
 impl Clients {
     /// Returns the open client for an upstream's current settings.
     pub(super) fn open(&self, is: &UpstreamEntry) -> Option<UpstreamClient> {
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = self.open.lock();
         open.get(&is.id).filter(|(known, _)| known == is).map(|(_, client)| client.clone())
     }
 
@@ -49,7 +49,7 @@ impl Clients {
         seams: UpstreamSeams,
     ) -> Result<UpstreamClient, UpstreamError> {
         let made = UpstreamClient::new(terms, seams)?;
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         if let Some((known, client)) = open.get(&is.id)
             && known == is
         {
@@ -61,14 +61,14 @@ impl Clients {
 
     /// Drops a client after its login changed, so that the next request uses a new one.
     pub(super) fn close(&self, id: u32) {
-        let gone = self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+        let gone = self.open.lock().remove(&id);
         self.gone(gone);
     }
 
     fn gone(&self, client: Option<(UpstreamEntry, UpstreamClient)>) {
         if let Some((is, client)) = client {
             let UpstreamStatistics { bytes, requests, .. } = client.standing();
-            let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut past = self.past.lock();
             let sums = past.entry(is.id).or_default();
             *sums = (sums.0 + bytes, sums.1 + requests);
         }
@@ -76,8 +76,8 @@ impl Clients {
 
     /// Sums the bytes and requests of all past and present clients of the chosen upstreams.
     pub(super) fn totals(&self, is_chosen: impl Fn(u32) -> bool) -> (u64, u64) {
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = self.open.lock();
+        let past = self.past.lock();
         let now = open.iter().filter(|(id, _)| is_chosen(**id)).map(|(_, (_, client))| client.standing());
         let before = past.iter().filter(|(id, _)| is_chosen(**id)).map(|(_, sums)| *sums);
         now.map(|how| (how.bytes, how.requests)).chain(before).fold((0, 0), |all, one| (all.0 + one.0, all.1 + one.1))
@@ -85,7 +85,7 @@ impl Clients {
 
     /// Returns the statistics of each upstream that was used, by id.
     pub(super) fn standings(&self) -> Vec<(UpstreamEntry, UpstreamStatistics)> {
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = self.open.lock();
         open.values().map(|(is, client)| (Arc::clone(is), client.standing())).collect()
     }
 }

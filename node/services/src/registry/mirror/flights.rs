@@ -34,7 +34,7 @@ where
     V: Clone + Send + Sync + 'static,
 {
     fn running(&self) -> MutexGuard<'_, BTreeMap<K, watch::Receiver<Option<V>>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Joins the request for `key`, or starts it. It continues without waiting callers, until `scope` stops.

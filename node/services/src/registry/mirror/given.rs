@@ -45,11 +45,11 @@ impl Given {
     }
 
     fn exposure(&self, name: &str) -> Option<String> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&exposure_key(name)).cloned()
+        self.known.lock().get(&exposure_key(name)).cloned()
     }
 
     fn of(&self, name: &str) -> Option<RemoteOrigin> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).get(name)?.parse().ok()
+        self.known.lock().get(name)?.parse().ok()
     }
 }
 
@@ -98,7 +98,7 @@ impl Inner {
         }
         let origin = terms_of(upstream).ok()?.origin;
         let text = {
-            let mut known = self.given.known.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = self.given.known.lock();
             known.entry(upstream.name.clone()).or_insert_with(|| origin.to_string());
             known.entry(exposure_key(&upstream.name)).or_insert_with(|| Exposure::of(upstream).text());
             postcard::to_stdvec(&*known).unwrap_or_default()

@@ -454,7 +454,7 @@ impl Mirror {
 
 impl Inner {
     fn shelf(&self) -> MutexGuard<'_, Shelf> {
-        self.shelf.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shelf.lock()
     }
 
     /// Updates the index and marks it to be saved soon.
@@ -498,7 +498,7 @@ impl Inner {
     /// Returns a recently cached "not found" result.
     fn known_absent(&self, key: &Key) -> Option<MirrorError> {
         let now = self.parts.clock.monotonic();
-        let absent = self.absent.lock().unwrap_or_else(PoisonError::into_inner);
+        let absent = self.absent.lock();
         absent.get(key).filter(|(until, _)| *until > now).map(|(_, why)| why.clone())
     }
 
@@ -515,7 +515,7 @@ impl Inner {
             return;
         }
         let now = self.parts.clock.monotonic();
-        let mut absent = self.absent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut absent = self.absent.lock();
         if absent.len() >= MOST_KNOWN {
             absent.retain(|_, (until, _)| *until > now);
             // Otherwise every further name would scan them all. Each dropped entry costs one request.

@@ -52,7 +52,7 @@ impl Share {
 
     /// Counts received bytes, and returns the time to wait before the next.
     pub(super) fn take(&self, now: Duration, bytes: usize) -> Duration {
-        self.pace.lock().unwrap_or_else(PoisonError::into_inner).take(now, bytes as u64)
+        self.pace.lock().take(now, bytes as u64)
     }
 }
 
@@ -62,7 +62,7 @@ pub(super) struct Shares(Mutex<BTreeMap<ProjectName, Arc<Share>>>);
 impl Shares {
     /// Returns a project's share for its current settings. Downloads started under other limits finish under those.
     pub(super) fn of(&self, project: ProjectName, is: &ProxySettings) -> Arc<Share> {
-        let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shares = self.0.lock();
         if let Some(share) =
             shares.get(&project).filter(|share| (share.most, share.speed) == (is.connections, is.speed))
         {
@@ -95,14 +95,14 @@ mod tests {
             let (share, clock, order) = (&share, &clock, &order);
             async move {
                 let turn = share.turn(clock, Party::Operator).await;
-                order.lock().unwrap().push(name);
+                order.lock().push(name);
                 turn.map(drop)
             }
         };
         let free = async { drop(first) };
         let (third, fourth, ()) = tokio::join!(wait("third"), wait("fourth"), free);
         assert!(third.is_ok() && fourth.is_ok());
-        assert_eq!(*order.lock().unwrap(), ["third", "fourth"]);
+        assert_eq!(*order.lock(), ["third", "fourth"]);
         let _third = share.turn(&clock, Party::Operator).await.unwrap();
         let (late, ()) =
             tokio::join!(share.turn(&clock, Party::Operator), async { clock.advance(UpstreamTimeouts::QUEUE) });

@@ -160,7 +160,7 @@ impl Inner {
             Freshness::Ttl(ttl) => ttl.min(BACKGROUND),
             Freshness::UpstreamFirst | Freshness::LocalFirst | Freshness::Pinned => BACKGROUND,
         };
-        let mut background = self.background.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut background = self.background.lock();
         let key = place.tag_key(tag);
         if background.get(&key).is_some_and(|until| *until > now) {
             return false;
@@ -176,7 +176,7 @@ impl Inner {
     /// Returns a tag's last known digest, from memory or from the records.
     pub(super) async fn last(&self, place: &ProxiedRepository, tag: &Tag) -> Result<Option<Checked>, MirrorError> {
         let key = place.tag_key(tag);
-        if let Some(known) = self.asked.lock().unwrap_or_else(PoisonError::into_inner).get(&key) {
+        if let Some(known) = self.asked.lock().get(&key) {
             return Ok(Some(*known));
         }
         let mut heads = Vec::new();
@@ -195,7 +195,7 @@ impl Inner {
     /// Records that an upstream just reported a tag's digest.
     pub(super) fn checked(&self, place: &ProxiedRepository, tag: &Tag, digest: Digest) {
         let at = self.parts.clock.now();
-        let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut asked = self.asked.lock();
         if asked.len() >= MOST_KNOWN {
             // The records keep the digests. Only the revalidation times are lost, which costs one request each.
             asked.clear();
@@ -230,7 +230,7 @@ impl Inner {
     /// every tag there is. Observations beyond the limit stay local.
     pub(super) fn may_tell(&self, party: Party) -> bool {
         let hour = self.parts.clock.monotonic().as_secs() / 3600;
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut told = self.told.lock();
         if told.0 != hour {
             told.0 = hour;
             told.1.clear();

@@ -24,7 +24,7 @@ pub(super) struct Uses(Mutex<BTreeMap<Option<u32>, CacheUse>>);
 
 impl Uses {
     fn all(&self) -> MutexGuard<'_, BTreeMap<Option<u32>, CacheUse>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn count(&self, place: &ProxiedRepository, count: impl FnOnce(&mut CacheUse)) {

@@ -62,7 +62,7 @@ pub(super) struct Verified(Mutex<Halves>);
 
 impl Verified {
     pub(super) fn get(&self, digest: &Digest) -> Option<Arc<Read>> {
-        let mut halves = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut halves = self.0.lock();
         if let Some(read) = halves.young.get(digest) {
             return Some(Arc::clone(read));
         }
@@ -72,7 +72,7 @@ impl Verified {
     }
 
     pub(super) fn keep(&self, read: Arc<Read>) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).keep(read);
+        self.0.lock().keep(read);
     }
 }
 
@@ -112,7 +112,7 @@ mod tests {
         for n in 1..200 {
             verified.keep(manifest(n, 1 << 20));
             assert_eq!(verified.get(&popular.manifest.digest), Some(Arc::clone(&popular)), "{n}");
-            let halves = verified.0.lock().unwrap();
+            let halves = verified.0.lock();
             let all: usize = halves.young.values().chain(halves.old.values()).map(|read| read.cost()).sum();
             assert!(all <= MOST, "{all}");
         }

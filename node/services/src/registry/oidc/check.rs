@@ -76,7 +76,7 @@ impl Registry {
         let provider = self.directory.read(|book| book.oidc_provider(id).cloned()).unwrap_or_default();
         let has_secret =
             provider.public_client || self.client_secret(&provider).await.is_ok_and(|secret| secret.is_some());
-        let last = self.oidc.last_failures.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
+        let last = self.oidc.last_failures.lock().get(&id).cloned();
         match (self.directory.may_govern(), has_secret, last) {
             (false, _, _) => (false, "asked through an authority".into()),
             (true, false, _) => (true, NO_SECRET.into()),

@@ -69,7 +69,7 @@ impl Registry {
         if !self.directory.may_govern() || (secret.is_none() && !provider.public_client) {
             return Err(OidcError::NoSecret(provider.name));
         }
-        let known = self.oidc.described.lock().unwrap_or_else(PoisonError::into_inner).get(&provider.id).cloned();
+        let known = self.oidc.described.lock().get(&provider.id).cloned();
         let described = match known {
             Some(known) if known.provider == provider && self.clock.monotonic() < known.at + KEPT => known,
             Some(_) | None => self.describe_provider(&provider).await?,
@@ -82,7 +82,7 @@ impl Registry {
         let (discovery, keys) = self.oidc.noted(provider.id, Box::pin(http.discover(self)).await)?;
         let described =
             Arc::new(Described { provider: provider.clone(), at: self.clock.monotonic(), http, discovery, keys });
-        self.oidc.described.lock().unwrap_or_else(PoisonError::into_inner).insert(provider.id, Arc::clone(&described));
+        self.oidc.described.lock().insert(provider.id, Arc::clone(&described));
         Ok(described)
     }
 }

@@ -196,7 +196,7 @@ impl IssuerClient {
     }
 
     fn client(&self, registry: &Registry, origin: &RemoteOrigin) -> Result<UpstreamClient, UpstreamError> {
-        let clients = || self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let clients = || self.clients.lock();
         let known = clients().get(origin).cloned();
         if let Some(client) = known {
             return Ok(client);

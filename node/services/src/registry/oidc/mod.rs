@@ -56,7 +56,7 @@ impl OidcState {
     /// Records the outcome of a request to a provider, and returns it.
     fn noted<T>(&self, provider: u32, outcome: Result<T, IssuerError>) -> Result<T, IssuerError> {
         let failure = outcome.as_ref().err().map(ToString::to_string);
-        self.last_failures.lock().unwrap_or_else(PoisonError::into_inner).insert(provider, failure);
+        self.last_failures.lock().insert(provider, failure);
         outcome
     }
 }

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use storage::meta::MetaError;
 use wire::images::IncompleteImage;
 
-use super::locked;
 use super::watch::BlobRequest;
 use crate::registry::metadata::COMPLETE_PULLS;
 use crate::registry::mirror::{MirrorError, ProxiedRepository};
@@ -158,7 +157,7 @@ impl CompletionQueue {
 impl Registry {
     pub(super) fn request_completion(&self, image: Completion) {
         let (repository, digest) = (image.repository.clone(), image.digest);
-        if !locked(&self.outage.queue).add(image, self.clock.monotonic() + QUIET, false) {
+        if !self.outage.queue.lock().add(image, self.clock.monotonic() + QUIET, false) {
             tracing::warn!(%repository, %digest, "too many images are incomplete: this one stays so until its next pull");
         }
         self.publish_outage_metrics();
@@ -170,7 +169,7 @@ impl Registry {
         &self,
         key: (ScopeId, RepositoryName, Digest),
     ) -> Result<(), MetaError> {
-        let Some(entry) = locked(&self.outage.queue).0.remove(&key).filter(|entry| entry.is_stored) else {
+        let Some(entry) = self.outage.queue.lock().0.remove(&key).filter(|entry| entry.is_stored) else {
             return Ok(());
         };
         self.store.meta().put_locals(vec![(entry.image.stored_name(), None)]).await.map(drop)
@@ -178,7 +177,7 @@ impl Registry {
 
     pub(super) async fn load_completions(&self) -> Result<(), MetaError> {
         let stored = self.store.meta().locals(PREFIX.into()).await?;
-        let mut queue = locked(&self.outage.queue);
+        let mut queue = self.outage.queue.lock();
         for image in stored.iter().filter_map(|(_, value)| serde_json::from_slice(value).ok()) {
             queue.add(image, Duration::ZERO, true);
         }
@@ -187,7 +186,7 @@ impl Registry {
 
     /// Starts the attempts that are due, and returns whether the queue has entries.
     pub(super) fn start_due_completions(&self) -> bool {
-        let mut queue = locked(&self.outage.queue);
+        let mut queue = self.outage.queue.lock();
         while let Some(image) = queue.take(self.clock.monotonic()) {
             let this = self.clone();
             self.scope.spawn("completion of a pulled image", async move {
@@ -211,7 +210,7 @@ impl Registry {
         });
         let attempt = attempt.await.unwrap_or_else(|lost| Err(lost.to_string())).unwrap_or_else(Attempt::Failed);
         let is_done = matches!(attempt, Attempt::Done);
-        let was_stored = locked(&self.outage.queue).settle(&image.key(), attempt, self.clock.monotonic());
+        let was_stored = self.outage.queue.lock().settle(&image.key(), attempt, self.clock.monotonic());
         if was_stored && let Err(error) = self.store.meta().put_locals(vec![(image.stored_name(), None)]).await {
             tracing::debug!(%error, "a completed image is checked once more after a restart");
         }
@@ -234,7 +233,7 @@ impl Registry {
             return Ok(Attempt::Done);
         }
         let is_new = |entry: &mut Entry| !std::mem::replace(&mut entry.is_stored, true);
-        if locked(&self.outage.queue).0.get_mut(&image.key()).is_some_and(is_new) {
+        if self.outage.queue.lock().0.get_mut(&image.key()).is_some_and(is_new) {
             let row = (image.stored_name(), serde_json::to_vec(image).ok());
             self.store.meta().put_locals(vec![row]).await.map_err(InternalFault::from)?;
         }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use protocol::{Digest, RepositoryName, Tag};
 
-use super::locked;
 use crate::mesh::{period, some};
 use crate::policy::{Permission, ProjectPermit, Resource, Verb};
 use crate::registry::placement::ANY_PLATFORM;
@@ -44,7 +43,7 @@ impl Registry {
             listed.retain(|platform, image| platform != ANY_PLATFORM && image.is_whole() && image.unpushed.is_empty());
             let mut notes = Vec::from_iter(image.platform_warning().map(|warning| format!("warning: {warning}")));
             let fallback = this.fallback_for(&name, &tag, newest).await?.map(|fallback| fallback.digest);
-            let since = locked(&this.outage.stale).get(&(this.canonical_name(&name), tag)).map(|stale| stale.since);
+            let since = this.outage.stale.lock().get(&(this.canonical_name(&name), tag)).map(|stale| stale.since);
             notes.extend(fallback.map(|digest| match since {
                 Some(since) => {
                     let time = period(this.now().since(since).as_secs());

@@ -13,7 +13,6 @@ use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use wire::images::StaleTag;
 
 use super::completion::Completion;
-use super::locked;
 use super::settled::Unsettled;
 use crate::fetch::FetchError;
 use crate::policy::{Permit, PullRight};
@@ -131,7 +130,7 @@ impl Registry {
             Some(_) => {}
             None => self.outage.settled.insert(key),
         }
-        if locked(&self.outage.stale).remove(&(self.canonical_name(name), tag.clone())).is_some() {
+        if self.outage.stale.lock().remove(&(self.canonical_name(name), tag.clone())).is_some() {
             self.publish_outage_metrics();
         }
         None
@@ -178,7 +177,7 @@ impl Registry {
     }
 
     fn remember_stale(&self, (name, tag): (&RepositoryName, &Tag), served: Digest, newest: Digest, now: Timestamp) {
-        let (key, mut stale) = ((name.clone(), tag.clone()), locked(&self.outage.stale));
+        let (key, mut stale) = ((name.clone(), tag.clone()), self.outage.stale.lock());
         let since = stale.get(&key).map(|known| known.since);
         if since.is_none() && stale.len() >= MAX_STALE {
             return;
@@ -189,7 +188,7 @@ impl Registry {
     }
 
     async fn patience(&self, name: &RepositoryName, tag: &Tag) -> Duration {
-        let was_stale = locked(&self.outage.stale).contains_key(&(self.canonical_name(name), tag.clone()));
+        let was_stale = self.outage.stale.lock().contains_key(&(self.canonical_name(name), tag.clone()));
         let is_alone = match self.mesh.member().filter(|_| self.mirror.place(name).is_none()) {
             Some(member) => member.picture().await.is_none_or(|picture| picture.alone.is_some()),
             None => false,
@@ -346,10 +345,10 @@ impl Registry {
     pub(super) async fn review_fallbacks(&self, only: Option<&RepositoryName>) {
         self.outage.settled.clear();
         let is_meant = |name: &RepositoryName| only.is_none_or(|only| only == name);
-        let stale: Vec<_> = locked(&self.outage.stale).keys().filter(|(name, _)| is_meant(name)).cloned().collect();
+        let stale: Vec<_> = self.outage.stale.lock().keys().filter(|(name, _)| is_meant(name)).cloned().collect();
         for key in stale {
             if self.current_fallback(&key.0, &key.1).await.is_none() {
-                locked(&self.outage.stale).remove(&key);
+                self.outage.stale.lock().remove(&key);
             }
         }
         for moved in self.mirror.moved_tags().into_iter().filter(|(_, name, _)| is_meant(name)) {
@@ -357,7 +356,7 @@ impl Registry {
             let versions = || self.mirror.place(name).map(|it| self.mirror.versions(&it, tag)).unwrap_or_default();
             let before = versions();
             // A version that is being completed may yet become the fallback.
-            let is_queued = before.iter().skip(1).any(|it| locked(&self.outage.queue).contains(*scope, name, *it));
+            let is_queued = before.iter().skip(1).any(|it| self.outage.queue.lock().contains(*scope, name, *it));
             let Some(Some(newest)) = logged(name, self.newest_version(name, tag).await) else { continue };
             let Some(fallback) = logged(name, self.fallback_for(name, tag, newest).await) else { continue };
             if (fallback.is_some() || !is_queued) && versions() == before {

@@ -65,10 +65,6 @@ impl OutageState {
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Registry {
     /// Completes pulled images and reviews fallbacks, for as long as the node runs.
     pub async fn keep_images_whole(&self) {
@@ -93,16 +89,16 @@ impl Registry {
 
     /// Stale tags and incomplete images. They name private repositories, so only administrators see them.
     pub(super) fn outage_status(&self) -> OutageStatus {
-        let (incomplete_images, incomplete) = locked(&self.outage.queue).status(MAX_SHOWN);
-        let stale = locked(&self.outage.stale);
+        let (incomplete_images, incomplete) = self.outage.queue.lock().status(MAX_SHOWN);
+        let stale = self.outage.stale.lock();
         let (stale_tags, stale) = (stale.len() as u64, stale.values().take(MAX_SHOWN).cloned().collect());
         OutageStatus { stale_tags, stale, incomplete_images, incomplete }
     }
 
     fn publish_outage_metrics(&self) {
         if let Some(metrics) = self.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
-            metrics.outage.stale_tags.set(locked(&self.outage.stale).len() as u64);
-            metrics.outage.incomplete_images.set(locked(&self.outage.queue).status(0).0);
+            metrics.outage.stale_tags.set(self.outage.stale.lock().len() as u64);
+            metrics.outage.incomplete_images.set(self.outage.queue.lock().status(0).0);
         }
     }
 

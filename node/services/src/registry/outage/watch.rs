@@ -11,7 +11,6 @@ use ground::cost::Mutex;
 use protocol::{Digest, RepositoryName};
 
 use super::completion::Completion;
-use super::locked;
 use super::settled::{KeyedHasher, Unsettled};
 use crate::policy::{Permit, PullRight};
 use crate::registry::{InternalFault, Registry, ShelfError};
@@ -59,7 +58,7 @@ impl PullWatches {
 
     /// Ends the watches of an image that needs no more fetching.
     pub(super) fn end(&self, manifest: &Digest) {
-        locked(&self.watches).retain(|watch| watch.manifest != *manifest);
+        self.watches.lock().retain(|watch| watch.manifest != *manifest);
     }
 
     fn client(&self, permit: &Permit<PullRight>) -> u64 {
@@ -105,7 +104,7 @@ impl Registry {
         let blobs = image.parts.iter().filter(|part| !part.is_manifest).take(MAX_BLOBS);
         let blobs = blobs.map(|part| all.hasher.hash_one(part.digest)).collect();
         let watch = Watch { client: all.client(permit), manifest: digest, blobs, since: self.clock.monotonic() };
-        let mut watches = locked(&all.watches);
+        let mut watches = all.watches.lock();
         if watches.len() >= MAX_WATCHES {
             watches.pop_front();
         }
@@ -127,7 +126,7 @@ impl Registry {
             [configuration, _, ..] if *configuration == blob => BlobRequest::Configuration(client),
             _ => BlobRequest::Layer,
         };
-        let pulled = locked(&all.watches).iter().rev().find(is_pulled).map(|watch| (watch.manifest, request(watch)));
+        let pulled = all.watches.lock().iter().rev().find(is_pulled).map(|watch| (watch.manifest, request(watch)));
         if let Some(((digest, request), scope)) = pulled.zip(permit.project()) {
             let (repository, since) = (self.canonical_name(permit.repository()), self.now());
             let (platforms, request) = (BTreeSet::new(), Some(request));
@@ -144,7 +143,7 @@ impl Registry {
         let is_in_use = platforms.remove(&platform);
         if let (BlobRequest::Configuration(client), false) = (request, is_in_use) {
             let is_sibling = |watch: &Watch| watch.client == client && watch.manifest != image.digest;
-            if !platforms.is_empty() || locked(&self.outage.watches.watches).iter().any(is_sibling) {
+            if !platforms.is_empty() || self.outage.watches.watches.lock().iter().any(is_sibling) {
                 return Ok(false);
             }
         }
@@ -162,7 +161,7 @@ impl Registry {
 
     pub(super) fn expire_watches(&self) {
         let (all, now) = (&self.outage.watches, self.clock.monotonic());
-        let mut watches = locked(&all.watches);
+        let mut watches = all.watches.lock();
         watches.retain(|watch| now < watch.since + WATCHED_FOR);
         all.has_any.store(!watches.is_empty(), Ordering::Relaxed);
     }

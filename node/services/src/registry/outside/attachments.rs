@@ -4,7 +4,6 @@
 use protocol::{Digest, MediaType, Reference, Tag};
 
 use super::error::TransferError;
-use super::run::locked;
 use super::together::{Locked, Work, side_by_side};
 use super::transfer::{Attempt, Provenance, TAGS_AT_ONCE};
 use crate::registry::attached::{SUFFIXES, is_signature_type};
@@ -16,7 +15,7 @@ impl Attempt<'_> {
     /// Copies the attachments of a manifest and of its children, and theirs.
     pub(super) fn copy_attachments(&self, subject: Digest, depth: usize) -> Work<'_, Result<(), TransferError>> {
         Box::pin(async move {
-            if !locked(&self.seen).0.insert(subject) {
+            if !self.seen.lock().0.insert(subject) {
                 return Ok(());
             }
             self.count(depth)?;
@@ -46,7 +45,7 @@ impl Attempt<'_> {
         };
         let text = format!("failed to copy {what}: {error}");
         self.of.note(&text);
-        let mut deferred = locked(&self.deferred);
+        let mut deferred = self.deferred.lock();
         // A transient failure takes precedence, so that the image is retried.
         if error.is_passing() {
             *deferred = Some(error);

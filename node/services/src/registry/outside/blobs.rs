@@ -10,7 +10,6 @@ use storage::uploads::{NewUpload, StagingError};
 
 use super::error::TransferError;
 use super::ledger::{StoredUpload, UPLOADS, row};
-use super::run::locked;
 use super::together::Locked;
 use super::transfer::{Attempt, Transfer};
 use crate::policy::{Permit, PushRight};
@@ -63,7 +62,7 @@ impl UploadSource for Outbound<'_> {
             run.registry.scope.run_blocking("read a blob for a rule", read).await.map_err(InternalFault::from)?;
         let bytes = bytes.map_err(|error| TransferError::Lasting(format!("a blob can't be read: {error}")))?;
         run.keep_speed(length).await;
-        locked(self.of.task).bytes += length;
+        self.of.task.lock().bytes += length;
         Ok(bytes.into())
     }
 }
@@ -79,8 +78,8 @@ impl Attempt<'_> {
             } else {
                 self.client.has_blob(&of.there, digest).await?
             };
-            if !is_there && locked(&of.counted).insert(*digest) {
-                let mut task = locked(of.task);
+            if !is_there && of.counted.lock().insert(*digest) {
+                let mut task = of.task.lock();
                 task.bytes = task.bytes.saturating_add(blob.size);
             }
             return Ok(());
@@ -131,7 +130,7 @@ impl Attempt<'_> {
             return Ok(self.client.finish_upload(upload, digest, whole.into()).await?);
         }
         // A registry keeps only whole chunks, and only a chunked upload can resume.
-        let chunk = if of.run.rule.in_chunks || is_resumed { *locked(&of.run.chunk) } else { u64::MAX };
+        let chunk = if of.run.rule.in_chunks || is_resumed { *of.run.chunk.lock() } else { u64::MAX };
         let outcome = match Box::pin(self.send_rest(&mut upload, (*size, chunk), &mut source, (&note, there))).await {
             Ok(()) => self.client.finish_upload(upload, digest, Bytes::new()).await.map_err(TransferError::from),
             // After the first chunk, 416 means that the upload is lost.
@@ -140,7 +139,7 @@ impl Attempt<'_> {
             {
                 let (next, how) =
                     if chunk == CHUNK { (SMALL_CHUNK, "in chunks of 4 MiB") } else { (u64::MAX, "without chunks") };
-                *locked(&of.run.chunk) = next;
+                *of.run.chunk.lock() = next;
                 registry.store.meta().put_locals(vec![(note, None)]).await?;
                 return Err(TransferError::Passing(format!("{why}; trying again {how}")));
             }
@@ -239,7 +238,7 @@ impl Attempt<'_> {
             let mut position = stream.offset();
             while let Some(mut bytes) = stream.next().await? {
                 let length = bytes.len() as u64;
-                locked(of.task).bytes += length;
+                of.task.lock().bytes += length;
                 // A registry without range support resends the bytes already received.
                 let known = usize::try_from(at.saturating_sub(position).min(length)).unwrap_or_default();
                 position += length;

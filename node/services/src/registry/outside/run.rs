@@ -55,10 +55,6 @@ pub(super) struct Run<'a> {
     given_up: Mutex<Option<String>>,
 }
 
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl<'a> Run<'a> {
     pub(super) async fn open(
         registry: &'a Registry,
@@ -137,7 +133,7 @@ impl<'a> Run<'a> {
             Ok(transfer) => Box::pin(transfer.all()).await,
             Err(error) => Err(error),
         };
-        let (mut task, now) = (task.into_inner().unwrap_or_else(PoisonError::into_inner), self.registry.now());
+        let (mut task, now) = (task.into_inner(), self.registry.now());
         let mut tally = self.tally.lock().await;
         if let Err(error) = outcome {
             (task.status, task.error) = (ReplicationStatus::Failed, error.to_string());
@@ -181,7 +177,7 @@ impl<'a> Run<'a> {
 
     /// Returns the upstream's client with its current login. Fails once the rule no longer matches this execution.
     pub(super) async fn client(&self) -> Result<UpstreamClient, TransferError> {
-        if let Some(why) = locked(&self.given_up).clone() {
+        if let Some(why) = self.given_up.lock().clone() {
             return Err(TransferError::Lasting(why));
         }
         let now = self.registry.runnable_rule(self.rule.id, self.order.dry_run);
@@ -201,7 +197,7 @@ impl<'a> Run<'a> {
         *tries = if keeps_waiting { (*tries + 1).min(TRIES - 2) } else { *tries + 1 };
         if !error.is_passing() || *tries >= TRIES {
             if error.is_outage() {
-                *locked(&self.given_up) = Some(error.to_string());
+                *self.given_up.lock() = Some(error.to_string());
             }
             return Err(error);
         }
@@ -231,7 +227,7 @@ impl<'a> Run<'a> {
 
     /// Waits until the rule's speed limit allows `bytes`.
     pub(super) async fn keep_speed(&self, bytes: u64) {
-        let pause = locked(&self.throttle).take(self.registry.clock.monotonic(), bytes);
+        let pause = self.throttle.lock().take(self.registry.clock.monotonic(), bytes);
         if !pause.is_zero() {
             self.registry.clock.sleep(pause).await;
         }

@@ -56,7 +56,7 @@ pub(super) struct Locks(Mutex<BTreeMap<Key, Weak<tokio::sync::Mutex<()>>>>);
 impl Locks {
     pub(super) async fn hold(&self, key: Key) -> OwnedMutexGuard<()> {
         let lock = {
-            let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.0.lock();
             all.retain(|_, lock| lock.strong_count() > 0);
             let lock = all.get(&key).and_then(Weak::upgrade).unwrap_or_default();
             all.insert(key, Arc::downgrade(&lock));

@@ -13,7 +13,7 @@ use storage::meta::{StoredManifest, TagVersion};
 use super::error::TransferError;
 use super::ledger::{Change, StoredTask};
 use super::origin;
-use super::run::{BLOBS_AT_ONCE, Run, locked};
+use super::run::{BLOBS_AT_ONCE, Run};
 use super::together::{Locked, Work, side_by_side};
 use crate::proxy::{RemoteName, SourceTime, UpstreamClient};
 use crate::registry::attached::subject_of;
@@ -77,7 +77,7 @@ pub(super) fn parsed(manifest: &StoredManifest) -> Result<Manifest, TransferErro
 impl<'a> Transfer<'a> {
     pub(super) fn open(run: &'a Run<'a>, task: &'a Mutex<StoredTask>) -> Result<Self, TransferError> {
         let (source, destination) = {
-            let task = locked(task);
+            let task = task.lock();
             (task.source.clone(), task.destination.clone())
         };
         let (here, there) = if run.rule.pulls { (destination, source) } else { (source, destination) };
@@ -105,7 +105,7 @@ impl<'a> Transfer<'a> {
     }
 
     pub(super) fn note(&self, text: &str) {
-        locked(self.task).note(self.run.registry.now(), text);
+        self.task.lock().note(self.run.registry.now(), text);
     }
 
     /// Does the task. One image that fails does not hold up the others.
@@ -127,7 +127,7 @@ impl<'a> Transfer<'a> {
             }
             side_by_side(TAGS_AT_ONCE, work).await?;
         }
-        match locked(&self.failures).as_slice() {
+        match self.failures.lock().as_slice() {
             [] => Ok(()),
             [only] => Err(TransferError::lasting(only)),
             [first, more @ ..] => Err(TransferError::Lasting(format!("{first} (and {} more)", more.len()))),
@@ -143,7 +143,7 @@ impl<'a> Transfer<'a> {
     async fn prepare(&self) -> Result<Vec<Change>, TransferError> {
         let attempt = self.attempt().await?;
         let (changes, repository, only_deletes) = {
-            let task = locked(self.task);
+            let task = self.task.lock();
             (task.changes.clone(), task.source.clone(), task.only_deletes)
         };
         let changes = match changes {
@@ -183,8 +183,8 @@ impl<'a> Transfer<'a> {
         if let Err(error) = outcome {
             let state = if matches!(error, TransferError::Incomplete(_)) { "incomplete" } else { "not copied" };
             self.note(&format!("{name}: {state}: {error}"));
-            locked(&self.failures).push(format!("{name}: {error}"));
-        } else if let Some(left) = &mut locked(self.task).changes {
+            self.failures.lock().push(format!("{name}: {error}"));
+        } else if let Some(left) = &mut self.task.lock().changes {
             left.retain(|other| other != change);
         }
         self.save_now_and_then().await
@@ -192,11 +192,11 @@ impl<'a> Transfer<'a> {
 
     async fn save_now_and_then(&self) -> Result<(), TransferError> {
         let now = self.run.registry.clock.monotonic();
-        if now.saturating_sub(*locked(&self.saved)) < SAVE_EVERY {
+        if now.saturating_sub(*self.saved.lock()) < SAVE_EVERY {
             return Ok(());
         }
-        *locked(&self.saved) = now;
-        let task = locked(self.task).clone();
+        *self.saved.lock() = now;
+        let task = self.task.lock().clone();
         self.run.save_task(&task).await
     }
 
@@ -226,7 +226,7 @@ impl<'a> Transfer<'a> {
             return Ok(());
         }
         attempt.copy_tag(&tag, digest, 0).await?;
-        let deferred = locked(&attempt.deferred).take();
+        let deferred = attempt.deferred.lock().take();
         deferred.map_or(Ok(()), Err)
     }
 }
@@ -328,7 +328,7 @@ impl Attempt<'_> {
     }
 
     pub(super) fn count(&self, depth: usize) -> Result<(), TransferError> {
-        let mut seen = locked(&self.seen);
+        let mut seen = self.seen.lock();
         seen.1 += 1;
         if depth > MAX_DEPTH || seen.1 > MAX_MANIFESTS {
             let limits = format!("more than {MAX_MANIFESTS} manifests, or more than {MAX_DEPTH} levels of them");

@@ -130,7 +130,7 @@ impl Registry {
         let seconds = self.directory.read(|book| book.configured_number("replication_grace_seconds"));
         let grace = Duration::from_secs(seconds.unwrap_or(REPLICATION_GRACE).unsigned_abs());
         let now = self.clock.monotonic();
-        let mut unseen = self.unseen_sites.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unseen = self.unseen_sites.0.lock();
         let (before, mut absent) = (std::mem::take(&mut *unseen), BTreeSet::new());
         for site in picture.sites.iter().filter(|site| site.key != *me && site.link.is_none() && !site.fresh) {
             let away = match site.seen.and_then(|seen| seen.latest()) {

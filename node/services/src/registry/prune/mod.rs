@@ -107,7 +107,7 @@ impl JobKind for PruneJob {
     /// A run follows each change of the policies, with the parameters of the schedule.
     async fn needed(registry: &Registry) -> Option<Self> {
         let rules = registry.placement_rules();
-        let mut started_for = registry.pruning.started_for.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut started_for = registry.pruning.started_for.lock();
         if !any_prunes(&rules) || std::mem::replace(&mut *started_for, rules.clone()).is_same(&rules) {
             return None;
         }
@@ -123,6 +123,6 @@ impl JobKind for PruneJob {
 impl Registry {
     /// Requests a run within the next seconds, for example because the images that are wanted here have changed.
     pub(super) fn request_prune(&self) {
-        *self.pruning.started_for.lock().unwrap_or_else(PoisonError::into_inner) = PlacementRules::default();
+        *self.pruning.started_for.lock() = PlacementRules::default();
     }
 }

@@ -156,7 +156,7 @@ impl Registry {
         for _ in 0..tasks {
             let (this, sites, tell) = (self.clone(), Arc::clone(&sites), tell.clone());
             self.scope.spawn("ask sites for their pulls", async move {
-                let next = || sites.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+                let next = || sites.lock().pop_front();
                 while let Some(site) = next() {
                     let answer = tokio::select! {
                         answer = Box::pin(this.ask_site_for_pulls(site, question)) => answer,

@@ -215,17 +215,17 @@ impl Registry {
     pub(super) fn note_contact(&self, scanner: &ScannerAdapter, metadata: Option<&ScannerAdapterMetadata>) {
         let contact =
             Contact { of: scanner.updated, at: self.clock.monotonic(), metadata: metadata.cloned().map(Arc::new) };
-        self.adapters.contacts.lock().unwrap_or_else(PoisonError::into_inner).insert(scanner.id, contact);
+        self.adapters.contacts.lock().insert(scanner.id, contact);
     }
 
     /// The last contact with the current version of a scanner's record.
     pub(super) fn last_contact(&self, scanner: &ScannerAdapter) -> Option<Contact> {
-        let contacts = self.adapters.contacts.lock().unwrap_or_else(PoisonError::into_inner);
+        let contacts = self.adapters.contacts.lock();
         contacts.get(&scanner.id).filter(|contact| contact.of == scanner.updated).cloned()
     }
 
     pub(in crate::registry) fn forget_contact(&self, id: u32) {
-        self.adapters.contacts.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+        self.adapters.contacts.lock().remove(&id);
     }
 }
 

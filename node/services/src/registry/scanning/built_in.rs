@@ -10,7 +10,7 @@ use scanners::{
 };
 use storage::meta::StoredManifest;
 
-use super::{BuiltInScanner, ScanFailure, ScanLog, ScanObstacle, ScanSetup, ScanTarget, ScanWants, failure, locked};
+use super::{BuiltInScanner, ScanFailure, ScanLog, ScanObstacle, ScanSetup, ScanTarget, ScanWants, failure};
 use crate::registry::Registry;
 use crate::registry::configuration::tagged_artifact;
 
@@ -50,17 +50,17 @@ impl BuiltInState {
     }
 
     fn held(&self, kind: DatabaseKind) -> Option<Arc<TrivyDatabase>> {
-        locked(&self.databases)[kind as usize].clone()
+        self.databases.lock()[kind as usize].clone()
     }
 
     fn replace(&self, kind: DatabaseKind, new: Option<TrivyDatabase>) {
-        let old = std::mem::replace(&mut locked(&self.databases)[kind as usize], new.map(Arc::new));
+        let old = std::mem::replace(&mut self.databases.lock()[kind as usize], new.map(Arc::new));
         old.inspect(|old| old.retire());
     }
 
     /// A problem with the program or the databases, for administrators.
     pub(super) fn trouble(&self) -> Option<String> {
-        locked(&self.troubles).iter().flatten().next().cloned()
+        self.troubles.lock().iter().flatten().next().cloned()
     }
 }
 
@@ -96,7 +96,7 @@ impl Registry {
                     Err(error) => Err(error.to_string()),
                 },
             };
-            locked(&state.troubles)[0] = found.as_ref().err().cloned();
+            state.troubles.lock()[0] = found.as_ref().err().cloned();
             let until = self.clock.monotonic() + if found.is_ok() { FOUND_FOR } else { MISSING_FOR };
             *program = Some((found.ok().map(Arc::new), until));
         }
@@ -143,7 +143,7 @@ impl Registry {
                 Err(cause) => drop(trouble.get_or_insert(format!("{} {repository}:{tag}: {cause}", setting_of(kind)))),
             }
         }
-        locked(&state.troubles)[1].clone_from(&trouble);
+        state.troubles.lock()[1].clone_from(&trouble);
         trouble.map_or(Ok(()), |trouble| Err(ScanFailure(trouble)))
     }
 

@@ -14,7 +14,7 @@ use scanners::{DatabaseKind, ScannerName};
 use storage::meta::{MetaError, RecordAt};
 
 use super::duty::{Engine, ScanDuty};
-use super::{ScanFailure, ScanObstacle, ScanTarget, failure, locked};
+use super::{ScanFailure, ScanObstacle, ScanTarget, failure};
 use crate::registry::Registry;
 use crate::registry::security::verdicts::epoch_topic;
 
@@ -91,7 +91,7 @@ impl Registry {
         let (now, me, trivy) = (self.clock.monotonic(), self.store.meta().author(), ScannerName::trivy("").name);
         let all = self.other_epochs(duty).into_iter().filter(|(_, epoch)| epoch.scanner == trivy);
         let (behind, current): (BTreeMap<_, _>, BTreeMap<_, _>) = all.partition(|(_, epoch)| epoch.database < database);
-        let mut laggards = locked(&self.scanning.laggards);
+        let mut laggards = self.scanning.laggards.lock();
         laggards.retain(|(scope, node), (seen, _)| {
             *scope != duty.scope || behind.get(node).is_some_and(|it| it.database == *seen)
         });

@@ -14,7 +14,7 @@ use wire::live::ChangeTopic;
 use super::board::Urgency;
 use super::built_in::DATABASES;
 use super::duty::{Engine, ScanDuty};
-use super::{RematchJob, ScanFailure, ScanObstacle, ScanTarget, ScanWants, failure, locked};
+use super::{RematchJob, ScanFailure, ScanObstacle, ScanTarget, ScanWants, failure};
 use crate::directory::DirectorySnapshot;
 use crate::registry::Registry;
 
@@ -149,8 +149,8 @@ impl Registry {
         }
         seen.swept
             .retain(|scope, swept| standing.serving.contains(scope) && seen.duties.get(scope) == Some(&swept.duty));
-        locked(&self.scanning.laggards).retain(|(scope, _), _| seen.duties.contains_key(scope));
-        let mut old = locked(&self.scanning.standing);
+        self.scanning.laggards.lock().retain(|(scope, _), _| seen.duties.contains_key(scope));
+        let mut old = self.scanning.standing.lock();
         match &standing.obstacle {
             Some(cause @ ScanObstacle::Unrecorded(_)) if old.obstacle != standing.obstacle => {
                 tracing::warn!(%cause, "projects ask for scans, and this site does not scan");
@@ -197,7 +197,7 @@ impl Registry {
 
     async fn follow_record(&self, duty: &ScanDuty, held: &StoredRecord) -> Result<(), ScanFailure> {
         let Some(body) = held.record.body() else { return Ok(()) };
-        let is_served = locked(&self.scanning.standing).serving.contains(&duty.scope);
+        let is_served = self.scanning.standing.lock().serving.contains(&duty.scope);
         if body.kind == RecordKind::UPSTREAM_TAG && is_served {
             return self.consider_observed(duty, held).await;
         }
@@ -250,7 +250,7 @@ impl Registry {
     }
 
     async fn sweep_due(&self, seen: &mut Follower) {
-        let serving = locked(&self.scanning.standing).serving.clone();
+        let serving = self.scanning.standing.lock().serving.clone();
         for duty in serving.iter().filter_map(|scope| seen.duties.get(scope)) {
             let now = self.clock.monotonic();
             let fresh = || Swept { duty: duty.clone(), due: now, cache_due: now + CACHE_SWEEP };

@@ -83,10 +83,6 @@ pub(super) struct ScanningState {
     keying: tokio::sync::Mutex<()>,
 }
 
-fn locked<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn failure(cause: impl std::fmt::Display) -> ScanFailure {
     ScanFailure(cause.to_string())
 }
@@ -105,7 +101,7 @@ impl Registry {
     }
 
     fn scan_board(&self) -> MutexGuard<'_, Board> {
-        locked(&self.scanning.board)
+        self.scanning.board.lock()
     }
 
     fn scan_target(&self, scope: ScopeId, repository: &RepositoryName, digest: &Digest) -> ScanTarget {
@@ -121,7 +117,7 @@ impl Registry {
     /// not scan for the project.
     pub fn request_scan(&self, repository: &RepositoryName, digest: &Digest) {
         let scope = self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope));
-        if let Some(scope) = scope.filter(|scope| locked(&self.scanning.standing).serving.contains(scope)) {
+        if let Some(scope) = scope.filter(|scope| self.scanning.standing.lock().serving.contains(scope)) {
             let order = ScanOrder::automatic(ScanWants { report: true, sbom: false }, Urgency::Awaited);
             self.queue_scan(&self.scan_target(scope, repository, digest), order, std::time::Duration::ZERO);
         }

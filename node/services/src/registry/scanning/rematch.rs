@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::board::{ScanOrder, Urgency};
 use super::duty::{Engine, ScanDuty};
 use super::results::ScanResult;
-use super::{ScanFailure, ScanLog, ScanOutput, ScanTarget, ScanWants, failure, locked};
+use super::{ScanFailure, ScanLog, ScanOutput, ScanTarget, ScanWants, failure};
 use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage};
 use crate::registry::Registry;
 use crate::registry::security::verdicts::{SiteVerdict, epoch_topic};
@@ -160,7 +160,7 @@ impl Rematch<'_> {
         }
         for node in silent {
             // With work left, the wait for it begins again. Otherwise it has no turn until it announces itself anew.
-            locked(&registry.scanning.laggards).remove(&(duty.scope, node));
+            registry.scanning.laggards.lock().remove(&(duty.scope, node));
             if !unfinished.contains(&node)
                 && registry.epoch_of(&duty.scope, &node).is_some_and(|epoch| epoch.database < made)
             {

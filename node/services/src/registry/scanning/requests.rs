@@ -11,7 +11,7 @@ use wire::{Time, time};
 use super::board::{Queued, ScanOrder, Urgency};
 use super::content::platforms_of;
 use super::evidence::EvidenceKind;
-use super::{ScanObstacle, ScanTarget, ScanWants, locked, report_id};
+use super::{ScanObstacle, ScanTarget, ScanWants, report_id};
 use crate::auth::PrincipalKind;
 use crate::jobs::JobError;
 use crate::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, rights};
@@ -273,7 +273,7 @@ impl Registry {
             status.database = built_in.database.map(|made| made.0);
         }
         let (serving, obstacle) = {
-            let standing = locked(&self.scanning.standing);
+            let standing = self.scanning.standing.lock();
             (standing.serving.clone(), standing.obstacle.clone())
         };
         for duty in duties.iter().filter(|duty| duty.is_automatic()) {

@@ -15,7 +15,7 @@ use wire::scanning::{ScanAllMetrics, ScanPhase};
 
 use super::board::{Queued, ScanOrder, Urgency};
 use super::duty::{Engine, ScanDuty};
-use super::{ScanFailure, ScanObstacle, ScanRefusal, ScanTarget, ScanWants, failure, locked};
+use super::{ScanFailure, ScanObstacle, ScanRefusal, ScanTarget, ScanWants, failure};
 use crate::jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, StoredSchedule};
 use crate::policy::SystemPermit;
 use crate::registry::Registry;
@@ -117,7 +117,7 @@ impl Registry {
         let (at_once, mut ended) = (self.scan_setup()?.config.at_once as usize, self.scanning.ended.subscribe());
         let (mut images, mut open, mut scanned) = (images.into_iter(), VecDeque::new(), BTreeSet::new());
         loop {
-            *locked(&self.scanning.tally) = Some((job.info().number, *tally));
+            *self.scanning.tally.lock() = Some((job.info().number, *tally));
             job.progress(tally.succeeded + tally.failed + tally.stopped, Some(tally.images), "images");
             if job.should_stop() {
                 for image in &open {
@@ -204,7 +204,7 @@ impl Registry {
         let latest =
             self.scan_all_jobs().into_iter().find(|job| !only_scheduled || job.trigger == JobTrigger::Schedule);
         let Some(job) = latest else { return ScanAllMetrics::default() };
-        let running = locked(&self.scanning.tally).filter(|(number, _)| *number == job.number).map(|(_, tally)| tally);
+        let running = self.scanning.tally.lock().filter(|(number, _)| *number == job.number).map(|(_, tally)| tally);
         let result = job.result.and_then(|result| serde_json::from_value(result).ok());
         let ScanTally { images, succeeded, failed, stopped } = result.or(running).unwrap_or_default();
         let (rest, ongoing) = (images.saturating_sub(succeeded + failed + stopped), !job.state.has_ended());

@@ -127,11 +127,11 @@ impl Registry {
         let open = Mutex::new(HashMap::new());
         let note = |view: &RepositoryView| {
             let terms = open_terms(&search.terms, view);
-            open.lock().unwrap_or_else(PoisonError::into_inner).insert(view.name.clone(), terms);
+            open.lock().insert(view.name.clone(), terms);
             true
         };
         let repositories = self.survey_repositories(sight, project, all, note).await?;
-        let mut open = open.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let mut open = open.into_inner();
         let seen = self.directory.read(|book| sight.repositories(book, LIST_ARTIFACTS, project));
         let (mut found, mut left) = (SearchMatches::default(), MAX_LOOKED);
         for RepositoryView { name, description, artifacts: artifact_count, .. } in repositories {

@@ -36,7 +36,7 @@ pub(super) struct TaggingLocks(Mutex<HashMap<RepositoryName, Weak<tokio::sync::M
 
 impl TaggingLocks {
     fn of(&self, repository: &RepositoryName) -> Arc<tokio::sync::Mutex<()>> {
-        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.0.lock();
         locks.retain(|_, lock| lock.strong_count() > 0);
         let lock = locks.get(repository).and_then(Weak::upgrade).unwrap_or_default();
         locks.insert(repository.clone(), Arc::downgrade(&lock));

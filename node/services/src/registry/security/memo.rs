@@ -38,7 +38,7 @@ impl<K: Hash + Eq, V> Halves<K, V> {
 
 impl<K: Hash + Eq, V: Clone, const MOST: usize> Memo<K, V, MOST> {
     fn halves(&self) -> MutexGuard<'_, Halves<K, V>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn get(&self, key: &K) -> Option<V> {

@@ -164,7 +164,7 @@ impl Frozen {
     }
 
     fn over(&self) -> MutexGuard<'_, Over> {
-        self.over.lock().unwrap_or_else(PoisonError::into_inner)
+        self.over.lock()
     }
 
     /// Reads a page from the underlying file.

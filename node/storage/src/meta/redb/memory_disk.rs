@@ -46,20 +46,20 @@ impl MemoryDisk {
     /// A copy of a file's bytes.
     #[cfg(test)]
     pub(in crate::meta) fn bytes(&self, path: &Path) -> Vec<u8> {
-        self.files.lock().unwrap()[path].bytes.lock().unwrap().clone()
+        self.files.lock()[path].bytes.lock().clone()
     }
 
     /// Replaces a file's bytes directly.
     #[cfg(test)]
     pub(in crate::meta) fn put(&self, path: &Path, bytes: Vec<u8>) {
         let file = Arc::new(MemoryFile { bytes: Mutex::new(bytes), dials: Arc::clone(&self.dials) });
-        self.files.lock().unwrap().insert(path.into(), file);
+        self.files.lock().insert(path.into(), file);
     }
 }
 
 impl File for MemoryFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        let bytes = self.bytes.lock().unwrap();
+        let bytes = self.bytes.lock();
         let from = bytes.get(usize::try_from(offset).unwrap()..).unwrap_or_default();
         let n = from.len().min(buf.len());
         buf[..n].copy_from_slice(&from[..n]);
@@ -77,7 +77,7 @@ impl File for MemoryFile {
         if left == 1 || self.dials.full.load(Ordering::SeqCst) {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let mut bytes = self.bytes.lock().unwrap();
+        let mut bytes = self.bytes.lock();
         let (start, end) = (usize::try_from(offset).unwrap(), usize::try_from(offset).unwrap() + buf.len());
         if bytes.len() < end {
             bytes.resize(end, 0);
@@ -87,11 +87,11 @@ impl File for MemoryFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.bytes.lock().unwrap().len() as u64)
+        Ok(self.bytes.lock().len() as u64)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.bytes.lock().unwrap().resize(usize::try_from(len).unwrap(), 0);
+        self.bytes.lock().resize(usize::try_from(len).unwrap(), 0);
         Ok(())
     }
 
@@ -117,7 +117,7 @@ impl File for MemoryFile {
 
 impl FileSystem for MemoryDisk {
     fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>> {
-        let mut files = self.files.lock().unwrap();
+        let mut files = self.files.lock();
         let there = files.get(path).cloned();
         match (access, there) {
             (Access::CreateNew, Some(_)) => Err(io::ErrorKind::AlreadyExists.into()),
@@ -136,7 +136,7 @@ impl FileSystem for MemoryDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let mut files = self.files.lock().unwrap();
+        let mut files = self.files.lock();
         let file = files.remove(from).ok_or(io::ErrorKind::NotFound)?;
         files.insert(to.into(), file);
         Ok(())
@@ -150,7 +150,7 @@ impl FileSystem for MemoryDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.files.lock().unwrap().remove(path).map(|_| ()).ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.files.lock().remove(path).map(|_| ()).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn sync_dir(&self, _path: &Path) -> io::Result<()> {
@@ -158,18 +158,18 @@ impl FileSystem for MemoryDisk {
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        let files = self.files.lock().unwrap();
+        let files = self.files.lock();
         let here = files.iter().filter(|(name, _)| name.parent() == Some(path));
         let entry = |(name, file): (&PathBuf, &Arc<MemoryFile>)| DirEntry {
             name: name.file_name().unwrap().to_str().unwrap().into(),
             kind: EntryKind::File,
-            len: file.bytes.lock().unwrap().len() as u64,
+            len: file.bytes.lock().len() as u64,
         };
         Ok(here.map(entry).collect())
     }
 
     fn file_len(&self, path: &Path) -> io::Result<Option<u64>> {
-        Ok(self.files.lock().unwrap().get(path).map(|file| file.bytes.lock().unwrap().len() as u64))
+        Ok(self.files.lock().get(path).map(|file| file.bytes.lock().len() as u64))
     }
 
     fn space(&self, _path: &Path) -> io::Result<Space> {

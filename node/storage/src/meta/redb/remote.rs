@@ -468,7 +468,7 @@ impl MetaStore {
 
 /// The images that gained or lost a stored part since the last call. Kept in memory, for one caller.
     pub fn take_image_changes(&self) -> ImageChanges {
-        std::mem::take(&mut *self.shared.images.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.shared.images.lock())
     }
 }
 

@@ -142,11 +142,11 @@ impl RowCache {
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, KeptRows> {
-        self.rows.write().unwrap_or_else(PoisonError::into_inner)
+        self.rows.write()
     }
 
     pub(super) fn read<T>(&self, read: impl FnOnce(&KeptRows) -> T) -> T {
-        read(&self.rows.read().unwrap_or_else(PoisonError::into_inner))
+        read(&self.rows.read())
     }
 
     /// Caches the rows of a read transaction that began after `epoch` was read.

@@ -86,16 +86,16 @@ impl Shared {
 
     /// Returns the committed trust state.
     pub(super) fn trust(&self) -> Arc<MeshTrust> {
-        Arc::clone(&self.trust.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.trust.read())
     }
 
     /// Publishes the trust state after trust records were committed.
     pub(super) fn put_trust(&self, trust: Arc<MeshTrust>) {
-        *self.trust.write().unwrap_or_else(PoisonError::into_inner) = trust;
+        *self.trust.write() = trust;
     }
 
     fn opened(&self) -> RwLockReadGuard<'_, Open> {
-        self.open.read().unwrap_or_else(PoisonError::into_inner)
+        self.open.read()
     }
 
     /// The last committed state.
@@ -124,7 +124,7 @@ impl Shared {
     /// the store continues. Otherwise the store becomes read-only.
     pub(super) fn fail(&self, failure: &Failure) -> bool {
         // Readers wait a few milliseconds for this instead of hitting the failed engine.
-        let mut open = self.open.write().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.write();
         let goes_on = self.open_again(&mut open, failure);
         self.rows.clear();
         goes_on

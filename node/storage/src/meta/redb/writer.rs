@@ -220,7 +220,7 @@ impl Writer {
                 transaction.commit()?;
                 drop(committing);
                 self.shared.put_trust(ended.trust);
-                self.shared.images.lock().unwrap_or_else(std::sync::PoisonError::into_inner).merge(ended.images);
+                self.shared.images.lock().merge(ended.images);
                 self.shared.commits.send_modify(|commits| *commits += 1);
                 return Ok(());
             };
