@@ -1,5 +1,6 @@
 //! Parsed selectors for the repositories and tags of retention and immutability rules.
 
+use crate::reference::Tag;
 use std::collections::BTreeSet;
 
 use crate::Digest;
@@ -94,3 +95,17 @@ impl TagSelector {
         self.tags.select(tag) && !self.selects_tag(tag) && resembles_release(tag)
     }
 }
+
+pub(super) const SUFFIXES: [&str; 3] = [SIGNATURE, ".att", ".sbom"];
+
+const SIGNATURE: &str = ".sig";
+
+const PREFIX: &str = "sha256-";
+
+/// Returns the subject digest encoded in an attachment tag.
+pub(super) fn subject_of(tag: &Tag) -> Option<Digest> {
+    let rest = tag.as_str().strip_prefix(PREFIX)?;
+    let hex = SUFFIXES.iter().find_map(|suffix| rest.strip_suffix(suffix))?;
+    format!("sha256:{hex}").parse().ok()
+}
+

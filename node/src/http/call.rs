@@ -54,8 +54,8 @@ pub(super) struct Call {
     pub(super) principal: Principal,
     /// Whether credentials were presented at all; [`Call::identify`] found them valid.
     pub(super) shown: bool,
-    /// The tag of its route in the administration API, once that is known.
-    pub(super) route_tag: &'static str,
+    /// The resource type of its route in the administration API, once that is known.
+    pub audit_resource: Option<storage::audit::AuditResource>,
 }
 
 /// A guard that audits a failed log-in if it is dropped with its name set.
@@ -80,7 +80,7 @@ impl Call {
         if let Some(proxy) = client.silent_proxy {
             app.note_silent_proxy(proxy);
         }
-        Self { app, origin, client, head, id, principal: Principal::anonymous(), shown: false, route_tag: "" }
+        Self { app, origin, client, head, id, principal: Principal::anonymous(), shown: false, audit_resource: None }
     }
 
     /// Authenticates the caller. `help` makes the challenge for invalid credentials.
@@ -213,8 +213,34 @@ impl Call {
         pairs.filter(|(name, id)| *name == SESSION_COOKIE && !id.is_empty()).map(|(_, id)| ClientSecret::new(id)).next()
     }
 
-    pub(super) fn registry(&self) -> &Registry {
+    /// The OCI operations.
+    #[must_use]
+    pub fn registry(&self) -> &Registry {
         &self.app.parts.registry
+    }
+
+    /// The projects.
+    #[must_use]
+    pub fn projects(&self) -> &Projects {
+        &self.app.parts.projects
+    }
+
+    /// The audit trail.
+    #[must_use]
+    pub fn audit(&self) -> &AuditTrail {
+        &self.app.parts.audit
+    }
+
+    /// This node's membership of its mesh.
+    #[must_use]
+    pub fn site(&self) -> &Arc<Site> {
+        &self.app.parts.site
+    }
+
+    /// Projects, accounts and settings.
+    #[must_use]
+    pub fn model(&self) -> &Arc<Model> {
+        &self.app.parts.model
     }
 
     pub(super) fn gate(&self) -> &Gate {
@@ -378,7 +404,7 @@ impl Call {
                 Error::unauthorized(help(), AccessDenial::Challenge.to_string())
             }
             AccessDenial::Forbidden => Error::denied(),
-            AccessDenial::Absent => super::api::error::not_found("project"),
+            AccessDenial::Absent => Error::absent("NOT_FOUND", "project not found"),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Requests that another site forwards. They are handled like any other, but reach only the administration API and
 //! deletes of manifests.
 
+use crate::http::through::Through;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
@@ -41,24 +42,9 @@ pub(super) const TOLD: [&str; 8] = [
 const REPEATED: [&str; 8] =
     ["content-type", "content-disposition", "warning", "location", "link", "x-total-count", "retry-after", "allow"];
 
-/// The site that forwarded a request.
-#[derive(Clone, Debug)]
-pub struct Through {
-    /// The forwarding site.
-    pub caller: Caller,
-    /// The caller that it vouches for, if it is trusted to. Otherwise the request has credentials, which are checked
-    /// here.
-    pub credentials: Option<ClientCredentials>,
-}
 
-impl Through {
-    /// The party that such requests are accounted to: a site has a log-in limit, as an address has.
-    #[must_use]
-    pub fn party(&self) -> IpAddr {
-        let [a, b, c, d, e, f, g, ..] = self.caller.node.0;
-        IpAddr::V6(Ipv6Addr::from([0xfd, a, b, c, d, e, f, g, 0, 0, 0, 0, 0, 0, 0, 0]))
-    }
-}
+
+
 
 /// The administration interface of this node, for other sites.
 #[derive(Debug)]

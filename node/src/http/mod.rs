@@ -5,6 +5,7 @@
 //! so a route without authorisation does not compile. Access decisions are in [`crate::policy`], and registry logic in
 //! [`crate::registry`].
 
+pub mod through;
 mod acme;
 mod api;
 pub mod blocks;
@@ -59,6 +60,7 @@ use crate::telemetry::{Metrics, RequestIds};
 use crate::workers::TaskScope;
 use crate::workers::places::{WorkLimits, WorkSlots};
 use storage::Health;
+use protocol::{Reference, RepositoryName};
 
 pub use api::{Term, path_of, terms_of};
 pub use respond::respond;
@@ -129,11 +131,38 @@ impl Readiness {
     }
 }
 
+/// The future of an [`Api`] method.
+pub type ApiFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The handler of the paths beside `/v2/` and the probes: the REST API, log-in and the console.
+pub trait Api: std::fmt::Debug + Send + Sync {
+    /// Answers a request. Returns its label for the metrics, and the response.
+    fn answer<'a>(self: Arc<Self>, call: &'a mut call::Call, body: &'a mut body::Receiving) -> ApiFuture<'a, (&'static str, Result<Response, error::Error>)>;
+
+    /// Answers a client's delete of a manifest or tag. `here` tries it at this site; an authority may have to make it.
+    fn delete<'a>(
+        self: Arc<Self>,
+        call: &'a call::Call,
+        image: (&'a RepositoryName, &'a Reference),
+        here: ApiFuture<'a, Result<Response, error::Error>>,
+    ) -> ApiFuture<'a, Result<Response, error::Error>>;
+}
+
 /// The dependencies of the HTTP server; `app` provides them.
 #[derive(Debug)]
 pub struct HttpParts {
     /// The registry.
-    pub registry: Registry,
+    pub registry: Arc<Registry>,
+    /// The projects.
+    pub projects: Arc<Projects>,
+    /// The audit trail.
+    pub audit: Arc<AuditTrail>,
+    /// This node's membership of its mesh.
+    pub site: Arc<Site>,
+    /// Projects, accounts and settings.
+    pub model: Arc<Model>,
+    /// The handler of all other paths.
+    pub api: Arc<dyn Api>,
     /// The authorizer.
     pub gate: Gate,
     /// The authenticator.
@@ -163,14 +192,10 @@ pub struct AppState {
     /// Request bodies in memory.
     collected: budget::MemoryBudget,
     large_pushes: WorkSlots,
-    changes: api::changes::ChangeShares,
-    streams: api::live::events::StreamPlaces,
     readiness: Readiness,
     surveys: WorkSlots,
     /// For those of them that wait for manifests of other sites.
     waiting_surveys: WorkSlots,
-    /// Requests that wait for another site.
-    forwards: forward_limits::ForwardLimits,
     /// The first proxy seen that does not report whether clients use HTTPS.
     silent_proxy: OnceLock<IpAddr>,
     /// The source of the main listener's certificate, once it serves with TLS.
@@ -191,12 +216,9 @@ impl AppState {
             unread: budget::MemoryBudget::default(),
             collected: budget::MemoryBudget::default(),
             large_pushes: WorkSlots::new(LARGE_PUSHES),
-            changes: api::changes::ChangeShares::new(),
-            streams: api::live::events::StreamPlaces::new(),
             readiness,
             surveys: surveys::places(cores),
             waiting_surveys: WorkSlots::new(surveys::ASIDE),
-            forwards: forward_limits::ForwardLimits::new(),
             silent_proxy: OnceLock::new(),
             certificate: OnceLock::new(),
         })

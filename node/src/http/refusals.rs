@@ -79,22 +79,10 @@ pub(super) fn note(call: &Call, label: &str, error: &Error) {
     call.registry().note_refusal(refusal, &call.principal.actor(), &call.id);
 }
 
-/// The resource type of an administration API request, by the tag of its route.
+
+/// The resource type of a request, for the audit log.
 fn kind_of(call: &Call) -> AuditResource {
-    match call.route_tag {
-        "project" | "projectMetadata" => AuditResource::Project,
-        "member" => AuditResource::Member,
-        "repository" => AuditResource::Repository,
-        "artifact" => AuditResource::Artifact,
-        "" if call.path().starts_with("/v2/") => AuditResource::Artifact,
-        "user" => AuditResource::User,
-        "usergroup" => AuditResource::UserGroup,
-        "robot" => AuditResource::Robot,
-        // Many routes share this tag.
-        "mesh" => AuditResource::Configuration,
-        tag => {
-            let kind = GOVERNED_KINDS.iter().find(|kind| kind.routes.tag == tag);
-            kind.map_or(AuditResource::Configuration, |kind| GovernedKind::of(kind.record).into())
-        }
-    }
+    let unrouted = if call.path().starts_with("/v2/") { AuditResource::Artifact } else { AuditResource::Configuration };
+    call.audit_resource.unwrap_or(unrouted)
 }
+

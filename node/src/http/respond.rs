@@ -112,7 +112,7 @@ async fn route(call: &mut Call, body: &mut Receiving) -> (&'static str, Result<R
         return ("catching-up", Err(Error::unavailable(5, message)));
     }
     if !path.starts_with("/v2/") {
-        return Box::pin(router::answer(call, body)).await;
+        return Arc::clone(&call.app.parts.api).answer(call, body).await;
     }
     match super::read_only::refusal(call, None) {
         Some(error) => ("read-only", Err(error)),

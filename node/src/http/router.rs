@@ -35,8 +35,13 @@ static ROUTER: LazyLock<Router> = LazyLock::new(|| {
         .merge(oidc::router())
         .merge(console::router())
         .merge(signposts);
-    all.route("/service/token", any(token::answer)).fallback(async || Error::no_route()).with_state(())
+    all.route("/service/token", any(issue_token)).fallback(async || Error::no_route()).with_state(())
 });
+
+async fn issue_token(mut current: CurrentRequest) -> Result<Response, Error> {
+    let (call, body) = current.parts();
+    Ok(token::answer(call, body).await?)
+}
 
 /// The label of a path in the metrics.
 fn label(path: &str) -> &'static str {
@@ -116,14 +121,14 @@ pub(super) fn outcome(mut response: RoutedResponse) -> Result<Response, Error> {
 }
 
 /// Routes a request. Returns its label for the metrics, and the answer.
-pub(super) async fn answer(call: &mut Call, body: &mut Receiving) -> (&'static str, Result<Response, Error>) {
+pub(super) async fn answer(api: Arc<RestApi>, call: &mut server::context::RequestContext, body: &mut Receiving) -> (&'static str, Result<Response, Error>) {
     let lent = std::mem::replace(body, Receiving::nothing());
-    let state = Arc::new(Mutex::new(RequestState { call: call.clone(), body: lent, label: label(call.path()) }));
+    let state = Arc::new(Mutex::new(RequestState { call: Call::new(call.clone(), api), body: lent, label: label(call.path()) }));
     let mut request = Request::from_parts(call.head.clone(), axum::body::Body::empty());
     request.extensions_mut().insert(Arc::clone(&state));
     let Ok(response) = ROUTER.clone().oneshot(request).await;
     let mut state = state.lock().await;
-    std::mem::swap(call, &mut state.call);
+    std::mem::swap(call, &mut *state.call);
     std::mem::swap(body, &mut state.body);
     (state.label, outcome(response))
 }

@@ -23,8 +23,7 @@ use crate::policy::MAX_SCOPES;
 /// Maximum size of a form body, in bytes.
 const MAX_FORM: usize = 16 * 1024;
 
-pub(super) async fn answer(mut current: CurrentRequest) -> Result<Response, Error> {
-    let (call, body) = current.parts();
+pub async fn answer(call: &mut Call, body: &mut Receiving) -> Result<Response, Error> {
     match *call.method() {
         Method::GET => get(call).await,
         Method::POST => post(call, body).await,

@@ -14,6 +14,7 @@
 //! A crash loses nothing that was acknowledged under the durability contract (`docs/concepts/durability.md`). Bytes without a
 //! row may remain; rows without bytes may not.
 
+pub mod error;
 pub mod audit;
 pub mod backup;
 pub mod blobs;

@@ -70,6 +70,12 @@ struct State {
 }
 
 impl Room {
+    /// Whether the disk is too full for uploads.
+    #[must_use]
+    pub fn is_refusing_uploads(&self) -> bool {
+        self.status().is_ok_and(|status| status.refusing_uploads.is_some())
+    }
+
     /// Creates the admission for the file system that holds `dir`. Creates the ballast file there, if space allows.
     ///
     /// # Errors

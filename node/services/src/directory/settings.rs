@@ -1,5 +1,6 @@
 //! Changes to mesh-wide settings. Decision logic only.
 
+use super::{Directory, PlacementRules};
 use std::collections::BTreeMap;
 
 use protocol::record::RecordKind;
@@ -37,3 +38,31 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 }
+
+/// The default time in seconds that a site may be offline before other sites replace its copies.
+pub(super) const REPLICATION_GRACE: i64 = 24 * 3600;
+
+/// Reads `REPOSITORY:TAG`.
+pub(super) fn tagged_artifact(text: &str) -> Option<(protocol::RepositoryName, protocol::Tag)> {
+    let (repository, tag) = text.rsplit_once(':')?;
+    Some((repository.parse().ok()?, tag.parse().ok()?))
+}
+
+/// The setting that makes everything read-only.
+const READ_ONLY: &str = "read_only";
+
+
+impl Directory {
+    /// Whether read-only mode is switched on.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        self.read(|book| book.configured_flag(READ_ONLY)) == Some(true)
+    }
+
+    /// The saved replication policies. Cheap.
+    #[must_use]
+    pub fn placement_rules(&self) -> PlacementRules {
+        self.read(|book| book.placement_rules().clone())
+    }
+}
+

@@ -48,7 +48,7 @@ impl JobHandle {
     }
 }
 
-impl<H: Clone + Send + Sync + 'static> Jobs<H> {
+impl Jobs {
     /// Takes a report on an external job. A job that has ended stays as it is.
     ///
     /// # Errors

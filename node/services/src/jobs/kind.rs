@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::future::ready;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ground::config::Config;
@@ -21,8 +21,8 @@ pub(super) const MAX_JSON: usize = 16 * 1024;
 
 /// A kind of job. The value holds the parameters of one job; it must be a JSON object without secrets.
 pub trait JobKind: Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// The value through which the job reaches the rest of the node.
-    type Host: Clone + Send + Sync + 'static;
+    /// The service that does the work.
+    type Service: Clone + Send + Sync + 'static;
     /// The result.
     type Output: Serialize + Send + 'static;
     /// The error of a failed attempt.
@@ -32,7 +32,7 @@ pub trait JobKind: Serialize + DeserializeOwned + Send + Sync + 'static {
     const RULES: JobRules;
 
     /// Does the work. It must be safe to repeat, and should return soon after [`JobHandle::should_stop`] says so.
-    fn run(&self, host: &Self::Host, job: &JobHandle)
+    fn run(&self, service: &Self::Service, job: &JobHandle)
     -> impl Future<Output = Result<Self::Output, Self::Error>> + Send;
 
     /// Checks parameters that a client sent.
@@ -47,7 +47,7 @@ pub trait JobKind: Serialize + DeserializeOwned + Send + Sync + 'static {
     ///
     /// # Errors
     /// The unknown name.
-    fn check_names(&self, _host: &Self::Host) -> Result<(), String> {
+    fn check_names(&self, _service: &Self::Service) -> Result<(), String> {
         Ok(())
     }
 
@@ -62,18 +62,18 @@ pub trait JobKind: Serialize + DeserializeOwned + Send + Sync + 'static {
     }
 
     /// The schedule that applies until an administrator sets one.
-    fn default_schedule(_host: &Self::Host, _config: &Config) -> impl Future<Output = Option<DefaultSchedule>> + Send {
+    fn default_schedule(_service: &Self::Service, _config: &Config) -> impl Future<Output = Option<DefaultSchedule>> + Send {
         ready(None)
     }
 
     /// A job that the node's condition calls for now, whatever the schedule says. Asked every 15 seconds.
-    fn needed(_host: &Self::Host) -> impl Future<Output = Option<Self>> + Send {
+    fn needed(_service: &Self::Service) -> impl Future<Output = Option<Self>> + Send {
         ready(None)
     }
 
     /// Whether this site starts the job when it is due or needed. A job that should happen once in the mesh answers with
     /// [`super::is_executor`].
-    fn runs_here(&self, _host: &Self::Host) -> impl Future<Output = bool> + Send {
+    fn runs_here(&self, _service: &Self::Service) -> impl Future<Output = bool> + Send {
         ready(true)
     }
 }
@@ -110,6 +110,8 @@ pub struct JobRules {
     pub runs_unstored: bool,
     /// Whether the work is stopped by dropping its future. Otherwise it has to ask [`JobHandle::should_stop`].
     pub cancel_safe: bool,
+    /// Whether the node starts it by itself also in read-only mode.
+    pub while_read_only: bool,
     /// Whether a client does the work and sends reports.
     pub external: bool,
 }
@@ -129,6 +131,7 @@ impl JobRules {
             storage,
             runs_unstored: false,
             cancel_safe: false,
+            while_read_only: false,
             external: false,
         }
     }
@@ -153,49 +156,77 @@ pub struct DefaultSchedule {
 
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// A [`JobKind`] without its types, for the list of kinds.
-#[derive(Debug)]
-pub struct JobKindEntry<H> {
+/// A registered [`JobKind`] with its service, without their types.
+pub struct JobKindEntry {
     pub(super) rules: JobRules,
     pub(super) turns: Semaphore,
-    pub(super) check: fn(&JobParameters) -> Result<(), JobError>,
-    pub(super) check_names: fn(&H, &JobParameters) -> Result<(), JobError>,
-    pub(super) drive: fn(Arc<Jobs<H>>, H, JobHandle) -> Boxed<'static, ()>,
-    pub(super) default_schedule: for<'a> fn(&'a H, &'a Config) -> Boxed<'a, Option<DefaultSchedule>>,
-    pub(super) needed: fn(&H) -> Boxed<'_, Option<JobParameters>>,
-    pub(super) runs_here: for<'a> fn(&'a H, &'a JobParameters) -> Boxed<'a, bool>,
+    pub(super) work: Box<dyn ErasedKind>,
 }
 
-impl<H: Clone + Send + Sync + 'static> JobKindEntry<H> {
-    /// The entry of a kind.
+impl std::fmt::Debug for JobKindEntry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.rules.name)
+    }
+}
+
+impl JobKindEntry {
+    /// Binds a kind to its service. The reference is weak, because the service holds the jobs.
     #[must_use]
-    pub fn of<K: JobKind<Host = H>>() -> Self {
-        Self {
-            rules: K::RULES,
-            turns: Semaphore::new(K::RULES.at_once),
-            check: |parameters| {
-                if Value::Object(parameters.clone()).to_string().len() > MAX_JSON {
-                    return Err(JobError::Invalid(format!("parameters may have at most {MAX_JSON} bytes")));
-                }
-                read::<K>(parameters)?.check().map_err(JobError::Invalid)
-            },
-            check_names: |host, parameters| read::<K>(parameters)?.check_names(host).map_err(JobError::Invalid),
-            drive: |jobs, host, job| {
-                Box::pin(async move {
-                    // Nobody waits: the outcome is in the job.
-                    let _ = jobs.drive::<K>(host, job, K::RULES.attempts).await;
-                })
-            },
-            default_schedule: |host, config| Box::pin(K::default_schedule(host, config)),
-            needed: |host| Box::pin(async move { K::needed(host).await.as_ref().map(parameters_of) }),
-            runs_here: |host, parameters| {
-                Box::pin(async move {
-                    // A job with unreadable parameters starts and fails, so that it is noticed.
-                    let Ok(kind) = read::<K>(parameters) else { return true };
-                    kind.runs_here(host).await
-                })
-            },
+    pub fn of<K: JobKind>(service: &Arc<K::Service>) -> Self {
+        let work = Box::new(Bound::<K>(Arc::downgrade(service)));
+        Self { rules: K::RULES, turns: Semaphore::new(K::RULES.at_once), work }
+    }
+}
+
+/// The methods of a [`JobKind`], on parameters as JSON. They do nothing once the service is gone.
+pub(super) trait ErasedKind: Send + Sync {
+    fn check(&self, parameters: &JobParameters) -> Result<(), JobError>;
+    fn check_names(&self, parameters: &JobParameters) -> Result<(), JobError>;
+    fn drive(&self, jobs: Arc<Jobs>, job: JobHandle) -> Boxed<'static, ()>;
+    fn default_schedule<'a>(&'a self, config: &'a Config) -> Boxed<'a, Option<DefaultSchedule>>;
+    fn needed(&self) -> Boxed<'_, Option<JobParameters>>;
+    fn runs_here<'a>(&'a self, parameters: &'a JobParameters) -> Boxed<'a, bool>;
+}
+
+struct Bound<K: JobKind>(Weak<K::Service>);
+
+impl<K: JobKind> ErasedKind for Bound<K> {
+    fn check(&self, parameters: &JobParameters) -> Result<(), JobError> {
+        if Value::Object(parameters.clone()).to_string().len() > MAX_JSON {
+            return Err(JobError::Invalid(format!("parameters may have at most {MAX_JSON} bytes")));
         }
+        read::<K>(parameters)?.check().map_err(JobError::Invalid)
+    }
+
+    fn check_names(&self, parameters: &JobParameters) -> Result<(), JobError> {
+        let service = self.0.upgrade().ok_or(JobError::ShuttingDown)?;
+        read::<K>(parameters)?.check_names(&service).map_err(JobError::Invalid)
+    }
+
+    fn drive(&self, jobs: Arc<Jobs>, job: JobHandle) -> Boxed<'static, ()> {
+        let service = self.0.upgrade();
+        Box::pin(async move {
+            let Some(service) = service else { return };
+            // Nobody waits: the outcome is in the job.
+            let _ = jobs.drive::<K>(service, job, K::RULES.attempts).await;
+        })
+    }
+
+    fn default_schedule<'a>(&'a self, config: &'a Config) -> Boxed<'a, Option<DefaultSchedule>> {
+        Box::pin(async move { K::default_schedule(&*self.0.upgrade()?, config).await })
+    }
+
+    fn needed(&self) -> Boxed<'_, Option<JobParameters>> {
+        Box::pin(async move { K::needed(&*self.0.upgrade()?).await.as_ref().map(parameters_of) })
+    }
+
+    fn runs_here<'a>(&'a self, parameters: &'a JobParameters) -> Boxed<'a, bool> {
+        Box::pin(async move {
+            let Some(service) = self.0.upgrade() else { return false };
+            // A job with unreadable parameters starts and fails, so that it is noticed.
+            let Ok(kind) = read::<K>(parameters) else { return true };
+            kind.runs_here(&service).await
+        })
     }
 }
 

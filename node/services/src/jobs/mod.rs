@@ -1,6 +1,6 @@
 //! Jobs: long work with progress, a log, a schedule, stop and retry.
 //!
-//! A kind of job is a type that implements [`JobKind`]; the node's kinds are in `registry/jobs`. [`Jobs`] owns all jobs and
+//! A kind of job is a type that implements [`JobKind`], and a feature registers it. [`Jobs`] owns all jobs and
 //! schedules of a site. They are held in memory and stored as local values named `jobs.…`, never as records.
 //!
 //! A job runs at least once: after a crash an unfinished job starts again, so every kind must be safe to repeat. A crash loses
@@ -20,12 +20,14 @@ mod timing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, OnceLock, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ground::cost::Mutex;
 use ground::workers::{LostTask, TaskScope};
-use protocol::Timestamp;
+use protocol::{ProjectName, Timestamp};
+use crate::directory::{Directory, ProjectEntry};
+use wire::jobs::JobTrigger;
 use protocol::seam::Clock;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -80,10 +82,11 @@ pub enum JobWaitError<E> {
     Job(#[from] JobError),
 }
 
-/// The jobs of a site. `H` is the host: the value through which jobs reach the rest of the node.
+/// The jobs of a site.
 #[derive(Debug)]
-pub struct Jobs<H> {
-    kinds: Vec<JobKindEntry<H>>,
+pub struct Jobs {
+    /// Set by [`Jobs::open`], sorted by name.
+    kinds: OnceLock<Vec<JobKindEntry>>,
     /// Locked before any job's own state.
     state: Mutex<State>,
     /// Keeps writes to the store in order.
@@ -105,8 +108,8 @@ struct State {
     unsaved: BTreeMap<String, Option<Vec<u8>>>,
     /// The monotonic time of the last check of conditions.
     checked: Duration,
-    /// The only kinds that the node starts by itself at the moment; `None`: all.
-    only: Option<&'static [&'static str]>,
+    /// Whether the mesh is set read-only.
+    is_read_only: bool,
 }
 
 #[derive(Debug, Default)]
@@ -123,13 +126,13 @@ impl State {
     }
 }
 
-impl<H: Clone + Send + Sync + 'static> Jobs<H> {
+impl Jobs {
     /// Creates an empty instance; [`Jobs::open`] loads the stored jobs and schedules. Jobs run in `scope`.
     #[must_use]
-    pub fn new(kinds: Vec<JobKindEntry<H>>, store: Arc<Store>, clock: Arc<dyn Clock>, scope: TaskScope) -> Arc<Self> {
+    pub fn new(store: Arc<Store>, clock: Arc<dyn Clock>, scope: TaskScope) -> Arc<Self> {
         let state = Mutex::new(State { checked: clock.monotonic(), ..State::default() });
         Arc::new(Self {
-            kinds,
+            kinds: OnceLock::new(),
             state,
             writing: tokio::sync::Mutex::default(),
             paused: tokio::sync::watch::Sender::default(),
@@ -151,9 +154,13 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         self.state.lock()
     }
 
-    fn kind(&self, name: &str) -> Result<&JobKindEntry<H>, JobError> {
-        self.kinds.iter().find(|kind| kind.rules.name == name).ok_or_else(|| {
-            let names: Vec<_> = self.kinds.iter().map(|kind| kind.rules.name).collect();
+    fn entries(&self) -> &[JobKindEntry] {
+        self.kinds.get().map_or(&[], Vec::as_slice)
+    }
+
+    fn kind(&self, name: &str) -> Result<&JobKindEntry, JobError> {
+        self.entries().iter().find(|kind| kind.rules.name == name).ok_or_else(|| {
+            let names: Vec<_> = self.entries().iter().map(|kind| kind.rules.name).collect();
             JobError::Unknown(format!("no such kind of job; the kinds are {}", names.join(", ")))
         })
     }
@@ -168,11 +175,11 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     ///
     /// # Errors
     /// [`JobError::Unknown`], [`JobError::Invalid`].
-    pub fn check_names(&self, host: &H, kind: &str, parameters: &JobParameters) -> Result<(), JobError> {
+    pub fn check_names(&self, kind: &str, parameters: &JobParameters) -> Result<(), JobError> {
         let kind = self.kind(kind)?;
         kind.rules.expect_external(false)?;
-        (kind.check)(parameters)?;
-        (kind.check_names)(host, parameters)
+        kind.work.check(parameters)?;
+        kind.work.check_names(parameters)
     }
 
     /// All jobs, or those of one kind, the newest first.
@@ -203,6 +210,21 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     /// [`JobError::Unknown`].
     pub fn log(&self, id: &str) -> Result<JobLog, JobError> {
         Ok(self.job(id)?.read(|job| job.log.clone()))
+    }
+
+    /// Returns the end time of the last attempt of a kind in this process.
+    #[must_use]
+    pub fn last_ended(&self, kind: &str) -> Option<Timestamp> {
+        self.state().kinds.get(kind)?.latest.as_ref().map(|(ended, _)| *ended)
+    }
+
+    /// Returns the project that a job names. A project that took the name after the job or its schedule was set does
+    /// not count.
+    pub fn project_of(&self, job: &JobHandle, model: &Directory, name: &ProjectName) -> Option<Arc<ProjectEntry>> {
+        let info = job.info();
+        let schedule = self.stored_schedule(&info.kind).filter(|_| info.trigger == JobTrigger::Schedule);
+        let given = schedule.map_or(job.created(), |schedule| schedule.updated);
+        model.read(|book| book.project(name).filter(|project| project.settings.created <= given).cloned())
     }
 
     /// Returns the end time and outcome of a kind's last attempt in this process. Runs that had nothing to do count

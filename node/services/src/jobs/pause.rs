@@ -16,10 +16,10 @@ pub const SCHEDULER: &str = "scheduler";
 /// The row with the names of all that is paused.
 const ROW: &str = "paused";
 
-impl<H: Clone + Send + Sync + 'static> Jobs<H> {
+impl Jobs {
     /// The rules of all kinds.
     pub fn kinds(&self) -> impl Iterator<Item = JobRules> {
-        self.kinds.iter().map(|kind| kind.rules)
+        self.entries().iter().map(|kind| kind.rules)
     }
 
     /// The time at which this process began to run jobs.
@@ -57,13 +57,13 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         self.scope.run("pause jobs", change).await?
     }
 
-    /// Lets the node start only these kinds by itself, or with `None` all. Runs that are missed meanwhile become one run.
-    pub fn start_only(&self, kinds: Option<&'static [&'static str]>) {
-        self.state().only = kinds;
+    /// In read-only mode the node starts only the kinds that allow it. Runs that are missed meanwhile become one run.
+    pub fn set_read_only(&self, is_read_only: bool) {
+        self.state().is_read_only = is_read_only;
     }
 
-    pub(super) fn may_start_own(&self, kind: &str) -> bool {
-        self.state().only.is_none_or(|only| only.contains(&kind))
+    pub(super) fn may_start_own(&self, rules: &JobRules) -> bool {
+        rules.while_read_only || !self.state().is_read_only
     }
 
     pub(super) fn open_pauses(&self, rows: &JobRows) {
@@ -80,7 +80,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     }
 
     /// Waits until it is the job's turn and its queue is not paused.
-    pub(super) async fn turn<'a>(&self, kind: &'a JobKindEntry<H>, job: &JobHandle) -> Option<SemaphorePermit<'a>> {
+    pub(super) async fn turn<'a>(&self, kind: &'a JobKindEntry, job: &JobHandle) -> Option<SemaphorePermit<'a>> {
         let (turn, name) = (kind.turns.acquire().await.ok()?, kind.rules.name);
         if self.is_paused(name) {
             job.log("waiting: the queue is paused");

@@ -39,13 +39,13 @@ impl KindState {
     }
 }
 
-impl<H: Clone + Send + Sync + 'static> Jobs<H> {
+impl Jobs {
     /// Starts a job and returns without waiting for it.
     ///
     /// # Errors
     /// [`JobError`]; there is no job then.
-    pub async fn start(self: &Arc<Self>, host: &H, request: JobRequest, act: Act) -> Result<JobInfo, JobError> {
-        self.start_by(host, request, JobTrigger::Manual, act).await
+    pub async fn start(self: &Arc<Self>, request: JobRequest, act: Act) -> Result<JobInfo, JobError> {
+        self.start_by(request, JobTrigger::Manual, act).await
     }
 
     /// Like [`Jobs::start`], for a kind that has schedules or conditions of its own.
@@ -54,16 +54,15 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     /// [`JobError`]; there is no job then.
     pub async fn start_by(
         self: &Arc<Self>,
-        host: &H,
         request: JobRequest,
         trigger: JobTrigger,
         act: Act,
     ) -> Result<JobInfo, JobError> {
-        let (this, host) = (Arc::clone(self), host.clone());
+        let this = Arc::clone(self);
         let start = async move {
             let kind = this.kind(&request.kind)?;
             kind.rules.expect_external(request.external)?;
-            (kind.check)(&request.parameters)?;
+            kind.work.check(&request.parameters)?;
             let job = this.admit(kind.rules, request.parameters, trigger, act)?;
             let info = job.info();
             if let Err(error) = this.save().await
@@ -73,30 +72,30 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
                 job.raise_version();
                 return Err(error.into());
             }
-            this.spawn(kind, &host, job);
+            this.spawn(kind, job);
             Ok(info)
         };
         self.scope.run("start a job", start).await?
     }
 
     /// Runs a job and returns its result. The job goes on if the caller goes away. It is not retried: the caller gets the error.
-    pub async fn run<K: JobKind<Host = H>>(self: &Arc<Self>, host: &H, kind: K, act: Act) -> Waited<K> {
-        self.run_in_slot(host, kind, act, None).await
+    pub async fn run<K: JobKind>(self: &Arc<Self>, service: &K::Service, kind: K, act: Act) -> Waited<K> {
+        self.run_in_slot(service, kind, act, None).await
     }
 
     /// Like [`Jobs::run`]. The job holds `slot` until it ends, also when the caller goes away.
-    pub async fn run_in_slot<K: JobKind<Host = H>>(
+    pub async fn run_in_slot<K: JobKind>(
         self: &Arc<Self>,
-        host: &H,
+        service: &K::Service,
         kind: K,
         act: Act,
         slot: Option<WorkSlot>,
     ) -> Waited<K> {
         self.refuse_paused(K::RULES.name)?;
         let job = self.admit(K::RULES, parameters_of(&kind), JobTrigger::Manual, act)?;
-        let (this, host) = (Arc::clone(self), host.clone());
+        let (this, service) = (Arc::clone(self), Arc::new(service.clone()));
         let run = async move {
-            let outcome = this.drive::<K>(host, job.clone(), 1).await;
+            let outcome = this.drive::<K>(service, job.clone(), 1).await;
             drop(slot);
             if job.info().state == JobState::Stopped { Err(cut_short(&job).into()) } else { outcome }
         };
@@ -122,7 +121,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     }
 
     /// Starts a new job with the parameters of one that failed or was stopped.
-    pub async fn retry(self: &Arc<Self>, host: &H, id: &str, act: Act) -> Result<JobInfo, JobError> {
+    pub async fn retry(self: &Arc<Self>, id: &str, act: Act) -> Result<JobInfo, JobError> {
         let JobInfo { id, kind, parameters, state, .. } = self.get(id)?;
         if !matches!(state, JobState::Failed | JobState::Stopped) {
             let state = state.as_str();
@@ -130,7 +129,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
                 "only a failed or stopped job can be retried; the state of {id} is {state}"
             )));
         }
-        self.start(host, JobRequest { kind, parameters, external: false }, act).await
+        self.start(JobRequest { kind, parameters, external: false }, act).await
     }
 
     pub(super) fn handle(&self, job: StoredJob, rules: JobRules, is_durable: bool) -> JobHandle {
@@ -167,18 +166,18 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         Ok(job)
     }
 
-    pub(super) fn spawn(self: &Arc<Self>, kind: &JobKindEntry<H>, host: &H, job: JobHandle) {
-        self.scope.spawn(kind.rules.name, (kind.drive)(Arc::clone(self), host.clone(), job));
+    pub(super) fn spawn(self: &Arc<Self>, kind: &JobKindEntry, job: JobHandle) {
+        self.scope.spawn(kind.rules.name, kind.work.drive(Arc::clone(self), job));
     }
 
     /// Resumes a job that an earlier process left unfinished.
-    pub(super) fn resume(self: &Arc<Self>, kind: &JobKindEntry<H>, host: &H, job: JobHandle) {
+    pub(super) fn resume(self: &Arc<Self>, kind: &JobKindEntry, job: JobHandle) {
         if job.info().state == JobState::Running {
             job.log("interrupted: the node went down");
             job.change(|job| (job.crashes, job.info.state) = (job.crashes + 1, JobState::Waiting));
         }
         if job.read(|job| job.crashes) < MAX_CRASHES {
-            self.spawn(kind, host, job);
+            self.spawn(kind, job);
         } else {
             job.change(|job| job.info.error = Some(format!("the node went down {MAX_CRASHES} times during this job")));
             self.end(&job, JobState::Failed);
@@ -186,13 +185,13 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     }
 
     /// Runs a job until it ends or the node shuts down.
-    pub(super) async fn drive<K: JobKind<Host = H>>(&self, host: H, job: JobHandle, attempts: u32) -> Waited<K> {
+    pub(super) async fn drive<K: JobKind>(&self, service: Arc<K::Service>, job: JobHandle, attempts: u32) -> Waited<K> {
         self.save_if_possible().await;
         loop {
             let turn = self.begin_attempt(&job).await;
             let (outcome, _turn) = match turn {
                 Ok(turn) => {
-                    let work = self.scope.run(K::RULES.name, Box::pin(attempt::<K>(host.clone(), job.clone())));
+                    let work = self.scope.run(K::RULES.name, Box::pin(attempt::<K>(Arc::clone(&service), job.clone())));
                     (work.await.unwrap_or_else(|lost| Err(JobError::from(lost).into())), Some(turn))
                 }
                 Err(error) => (Err(error.into()), None),
@@ -289,10 +288,10 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     }
 }
 
-async fn attempt<K: JobKind>(host: K::Host, job: JobHandle) -> Waited<K> {
+async fn attempt<K: JobKind>(service: Arc<K::Service>, job: JobHandle) -> Waited<K> {
     let kind = read::<K>(&job.info().parameters)?;
     tokio::select! {
-        outcome = Box::pin(kind.run(&host, &job)) => outcome.map_err(JobWaitError::Failed),
+        outcome = Box::pin(kind.run(&service, &job)) => outcome.map_err(JobWaitError::Failed),
         () = job.stopping(), if K::RULES.cancel_safe => Err(cut_short(&job).into()),
     }
 }

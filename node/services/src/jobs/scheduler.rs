@@ -78,19 +78,19 @@ impl KindState {
     }
 }
 
-impl<H: Clone + Send + Sync + 'static> Jobs<H> {
+impl Jobs {
     /// Starts what is due or needed. To be called about once a second.
-    pub async fn tick(self: &Arc<Self>, host: &H) {
+    pub async fn tick(self: &Arc<Self>) {
         if self.scope.is_stopping() {
             return;
         }
         // Runs that are missed during a pause become one run after it.
         for kind in
-            self.kinds.iter().filter(|kind| !self.is_paused(super::SCHEDULER) && self.may_start_own(kind.rules.name))
+            self.entries().iter().filter(|kind| !self.is_paused(super::SCHEDULER) && self.may_start_own(&kind.rules))
         {
             let due = self.state().of(kind.rules.name).take_due(&*self.clock);
             if let Some(parameters) = due {
-                self.start_own(kind, host, parameters, JobTrigger::Schedule).await;
+                self.start_own(kind, parameters, JobTrigger::Schedule).await;
             }
         }
         let now = self.clock.monotonic();
@@ -98,11 +98,11 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
             return;
         }
         self.state().checked = now;
-        for kind in &self.kinds {
+        for kind in self.entries() {
             self.stage_logs(kind.rules.name);
             let is_busy = self.state().of(kind.rules.name).is_busy_with(JobTrigger::Condition);
-            if !is_busy && let Some(parameters) = (kind.needed)(host).await {
-                self.start_own(kind, host, parameters, JobTrigger::Condition).await;
+            if !is_busy && let Some(parameters) = kind.work.needed().await {
+                self.start_own(kind, parameters, JobTrigger::Condition).await;
             }
         }
         self.save_if_possible().await;
@@ -115,9 +115,9 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     }
 
     /// Starts a job that the node's condition calls for, without waiting for the next check.
-    pub async fn start_needed<K: JobKind<Host = H>>(self: &Arc<Self>, host: &H, job: &K) {
+    pub async fn start_needed<K: JobKind>(self: &Arc<Self>, job: &K) {
         if let Ok(kind) = self.kind(K::RULES.name) {
-            self.start_own(kind, host, parameters_of(job), JobTrigger::Condition).await;
+            self.start_own(kind, parameters_of(job), JobTrigger::Condition).await;
         }
     }
 
@@ -131,15 +131,14 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
 
     async fn start_own(
         self: &Arc<Self>,
-        kind: &JobKindEntry<H>,
-        host: &H,
+        kind: &JobKindEntry,
         parameters: JobParameters,
         trigger: JobTrigger,
     ) {
         // A paused queue must not fill up with one job that is called for again and again.
         let is_same = |job: &JobHandle| job.read(|job| job.info.parameters == parameters);
         let is_repeat = self.is_paused(kind.rules.name) && self.state().of(kind.rules.name).unfinished().any(is_same);
-        if is_repeat || !self.may_start_own(kind.rules.name) || !(kind.runs_here)(host, &parameters).await {
+        if is_repeat || !self.may_start_own(&kind.rules) || !kind.work.runs_here(&parameters).await {
             return;
         }
         let act = Act {
@@ -149,7 +148,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
             via: ActorOrigin::default(),
         };
         match self.admit(kind.rules, parameters, trigger, act) {
-            Ok(job) => self.spawn(kind, host, job),
+            Ok(job) => self.spawn(kind, job),
             Err(error) => tracing::warn!(%error, "a job that was due was skipped"),
         }
     }
@@ -157,7 +156,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     /// The schedules of all kinds that the node can start.
     #[must_use]
     pub fn schedules(&self) -> Vec<JobSchedule> {
-        self.kinds.iter().filter_map(|kind| self.schedule(kind.rules.name).ok()).collect()
+        self.entries().iter().filter_map(|kind| self.schedule(kind.rules.name).ok()).collect()
     }
 
     /// The schedule of one kind.
@@ -217,7 +216,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     ) -> Result<(), JobError> {
         let current = self.schedule(kind)?.parameters;
         if when != JobTiming::Off || parameters.is_some() {
-            (self.kind(kind)?.check)(parameters.as_ref().unwrap_or(&current))?;
+            self.kind(kind)?.work.check(parameters.as_ref().unwrap_or(&current))?;
         }
         let (before, updated) = (self.stored_schedule(kind), self.clock.now());
         let created = before.as_ref().filter(|set| set.when != JobTiming::Off).map_or(updated, |set| set.created);

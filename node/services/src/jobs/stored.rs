@@ -147,21 +147,23 @@ impl State {
     }
 }
 
-impl<H: Clone + Send + Sync + 'static> Jobs<H> {
+impl Jobs {
     /// Reads the stored jobs and schedules, and starts the unfinished jobs again. `inherited` are rows to add, in one
     /// transaction. Rows of kinds that this version does not know are left alone.
     ///
     /// # Errors
     /// [`MetaError`] when the store can't be read. A store that takes no writes is no error.
-    pub async fn open(self: &Arc<Self>, host: &H, config: &Config, mut inherited: JobRows) -> Result<(), MetaError> {
+    pub async fn open(self: &Arc<Self>, mut kinds: Vec<JobKindEntry>, config: &Config, mut inherited: JobRows) -> Result<(), MetaError> {
+kinds.sort_by_key(|kind| kind.rules.name);
+drop(self.kinds.set(kinds));
         let mut rows = stored_rows(self.store.meta()).await?;
         inherited.retain(|key, _| !rows.contains_key(key));
         rows.extend(inherited.clone());
         self.open_pauses(&rows);
         self.state().unsaved.extend(inherited.into_iter().map(|(key, bytes)| (key, Some(bytes))));
         let mut unfinished = Vec::new();
-        for kind in &self.kinds {
-            let default = (kind.default_schedule)(host, config).await.unwrap_or_default();
+        for kind in self.entries() {
+            let default = kind.work.default_schedule(config).await.unwrap_or_default();
             let (mut state, name) = (self.state(), kind.rules.name);
             let (of_kind, runs) = (state.of(name), format!("{name}.run."));
             for job in rows.iter().filter(|(key, _)| key.starts_with(&runs)).filter_map(decode::<StoredJob>) {
@@ -173,7 +175,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
             state.prune(&kind.rules);
         }
         for (kind, job) in unfinished {
-            self.resume(kind, host, job);
+            self.resume(kind, job);
         }
         self.save_if_possible().await;
         Ok(())

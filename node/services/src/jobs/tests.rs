@@ -30,7 +30,7 @@ struct Probe {
 }
 
 impl JobKind for Probe {
-    type Host = Host;
+    type Service = Host;
     type Output = String;
     type Error = String;
     const RULES: JobRules =
@@ -63,8 +63,8 @@ impl JobKind for Probe {
 }
 
 struct Bench {
-    jobs: Arc<Jobs<Host>>,
-    host: Host,
+    jobs: Arc<Jobs>,
+    host: Arc<Host>,
     meta: Arc<MetaStore>,
     yard: Yard,
 }
@@ -75,11 +75,11 @@ fn act() -> Act {
 
 impl Bench {
     async fn with(rows: JobRows) -> Self {
-        let (yard, meta, host) = (Yard::new(), Arc::new(MetaStore::in_memory()), Host::default());
+        let (yard, meta, host) = (Yard::new(), Arc::new(MetaStore::in_memory()), Arc::<Host>::default());
         let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
         let store = yard.store(Arc::clone(&meta), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
-        let jobs = Jobs::new(vec![JobKindEntry::of::<Probe>()], store, clock, TaskScope::new());
-        jobs.open(&host, &Config::default(), rows).await.unwrap();
+        let jobs = Jobs::new(store, clock, TaskScope::new());
+        jobs.open(vec![JobKindEntry::of::<Probe>(&host)], &Config::default(), rows).await.unwrap();
         Self { jobs, host, meta, yard }
     }
 
@@ -98,7 +98,7 @@ impl Bench {
 
     async fn start(&self, parameters: Value) -> Result<JobInfo, JobError> {
         let request: JobRequest = serde_json::from_value(json!({ "kind": "probe", "parameters": parameters })).unwrap();
-        self.jobs.start(&self.host, request, act()).await
+        self.jobs.start(request, act()).await
     }
 
     async fn schedule(&self, when: &str, then: &str) {
@@ -108,7 +108,7 @@ impl Bench {
 
     async fn tick_after(&self, seconds: u64) {
         self.yard.clock.step(Duration::from_secs(seconds));
-        self.jobs.tick(&self.host).await;
+        self.jobs.tick().await;
     }
 
     /// Waits until the jobs, oldest first, have these states.
@@ -134,7 +134,7 @@ async fn only_temporary_errors_are_retried_with_growing_pauses() {
         let job = bench.restarted().await.jobs.get("probe-1").unwrap();
         let took = (job.ended.unwrap() - job.created) / 1000;
         assert_eq!((job.attempts, took, job.error.is_some()), (attempts, seconds, state == Failed), "{parameters}");
-        assert_eq!(bench.jobs.retry(&bench.host, "probe-1", act()).await.is_ok(), state == Failed);
+        assert_eq!(bench.jobs.retry("probe-1", act()).await.is_ok(), state == Failed);
     }
 }
 
@@ -175,7 +175,7 @@ async fn a_job_outlives_any_number_of_shutdowns_but_only_a_few_crashes() {
 async fn history_and_logs_are_bounded() {
     let bench = Bench::new().await;
     for _ in 0..5 {
-        bench.jobs.run(&bench.host, Probe { lines: 300, ..Probe::default() }, act()).await.unwrap();
+        bench.jobs.run(&*bench.host, Probe { lines: 300, ..Probe::default() }, act()).await.unwrap();
     }
     assert_eq!(Vec::from_iter(bench.rows().await.into_keys()), ["probe.run.3", "probe.run.4", "probe.run.5"]);
     let log = bench.jobs.log("probe-5").unwrap();
@@ -214,14 +214,14 @@ async fn pauses_outlive_a_restart_and_missed_runs_become_one() {
     bench.tick_after(5 * 3600).await;
     assert_eq!(bench.jobs.list(None).unwrap(), []);
     bench.jobs.set_paused(vec![SCHEDULER], false).await.unwrap();
-    bench.jobs.start_only(Some(&["another"]));
+    bench.jobs.set_read_only(true);
     bench.tick_after(1).await;
     assert_eq!(bench.jobs.list(None).unwrap(), []);
-    bench.jobs.start_only(None);
+    bench.jobs.set_read_only(false);
     bench.tick_after(1).await;
     until("the job notices the pause", || !bench.jobs.log("probe-1").unwrap().lines.is_empty()).await;
     assert_eq!((bench.jobs.get("probe-1").unwrap().state, bench.host.load(Ordering::Relaxed)), (Waiting, 0));
-    bench.jobs.start_needed(&bench.host, &Probe { then: "work".into(), ..Probe::default() }).await;
+    bench.jobs.start_needed(&Probe { then: "work".into(), ..Probe::default() }).await;
     bench.jobs.set_paused(vec!["probe"], false).await.unwrap();
     bench.reaches(&[Succeeded]).await;
 }
@@ -229,7 +229,7 @@ async fn pauses_outlive_a_restart_and_missed_runs_become_one() {
 #[tokio::test]
 async fn an_idle_scheduled_run_does_not_touch_the_store_or_the_history() {
     let bench = Bench::new().await;
-    bench.jobs.run(&bench.host, Probe { then: "idle".into(), ..Probe::default() }, act()).await.unwrap();
+    bench.jobs.run(&*bench.host, Probe { then: "idle".into(), ..Probe::default() }, act()).await.unwrap();
     bench.schedule("1m", "idle").await;
     bench.meta.refuse([MetaError::Busy]);
     for _ in 0..10 {
@@ -246,7 +246,7 @@ async fn on_a_full_disk_a_waited_job_runs_and_is_stored_later() {
     let bench = Bench::new().await;
     bench.meta.refuse((0..4).map(|_| MetaError::Full));
     assert!(matches!(bench.start(json!({})).await, Err(JobError::Meta(MetaError::Full))));
-    bench.jobs.run(&bench.host, Probe::default(), act()).await.unwrap();
+    bench.jobs.run(&*bench.host, Probe::default(), act()).await.unwrap();
     assert!(bench.rows().await.is_empty());
     bench.tick_after(15).await;
     bench.restarted().await.reaches(&[Succeeded]).await;
@@ -274,7 +274,7 @@ async fn a_job_keeps_its_slot_when_the_caller_goes_away() {
     let slots = WorkSlots::new(WorkLimits { places: 1, places_each: 1, waiting: 0, waiting_each: 0 });
     let (slot, hang) = (slots.take(Party::User(1)).await.ok(), Probe { then: "hang".into(), ..Probe::default() });
     tokio::select! {
-        _ = bench.jobs.run_in_slot(&bench.host, hang, act(), slot) => panic!("the job ended"),
+        _ = bench.jobs.run_in_slot(&*bench.host, hang, act(), slot) => panic!("the job ended"),
         () = bench.reaches(&[Running]) => {}
     }
     assert_eq!(slots.load(), (1, 0));
@@ -286,7 +286,7 @@ async fn a_job_keeps_its_slot_when_the_caller_goes_away() {
 async fn one_account_does_not_push_another_out_of_the_history() {
     let bench = Bench::new().await;
     for account in ["ben", "ann", "ann", "ann", "ann"] {
-        bench.jobs.run(&bench.host, Probe::default(), Act { actor: account.into(), ..act() }).await.unwrap();
+        bench.jobs.run(&*bench.host, Probe::default(), Act { actor: account.into(), ..act() }).await.unwrap();
     }
     assert_eq!(Vec::from_iter(bench.rows().await.into_keys()), ["probe.run.1", "probe.run.4", "probe.run.5"]);
 }
@@ -296,7 +296,7 @@ async fn the_scheduled_jobs_of_one_project_do_not_push_those_of_another_out() {
     let bench = Bench::new().await;
     for scope in ["quiet", "busy", "busy", "busy", "busy"] {
         let probe = Probe { scope: scope.into(), ..Probe::default() };
-        bench.jobs.run(&bench.host, probe, Act { actor: "portolan".into(), ..act() }).await.unwrap();
+        bench.jobs.run(&*bench.host, probe, Act { actor: "portolan".into(), ..act() }).await.unwrap();
     }
     assert_eq!(Vec::from_iter(bench.rows().await.into_keys()), ["probe.run.1", "probe.run.4", "probe.run.5"]);
 }

@@ -119,14 +119,14 @@ impl BlobSource for SiteBlobs {
 
     fn arriving<'a>(&'a self, peer: NodeKey, request: &'a PeerBlobRequest) -> PortFuture<'a, BlobArrival> {
         Box::pin(async move {
-            let Some(exchanges) = self.site.exchanges() else { return Ok(BlobArrival::None) };
-            exchanges.downloads.arriving(peer, request).await
+            let Some(downloads) = self.site.exchanges().and_then(|it| it.downloads.clone()) else { return Ok(BlobArrival::None) };
+            downloads.arriving(peer, request).await
         })
     }
 
     fn sent(&self, link: &Link, class: TransferClass, bytes: u64) {
-        if let Some(exchanges) = self.site.exchanges() {
-            exchanges.downloads.sent(link, class, bytes);
+        if let Some(downloads) = self.site.exchanges().as_ref().and_then(|it| it.downloads.as_ref()) {
+            downloads.sent(link, class, bytes);
         }
     }
 

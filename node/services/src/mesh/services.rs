@@ -1,5 +1,6 @@
 //! This node's services for peers beyond records, and its status reports. It holds no state, and queries the site.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::Error;
 use std::sync::Arc;
@@ -27,20 +28,12 @@ pub type Condition = Arc<dyn Fn() -> presence::PresenceFields + Send + Sync>;
 /// The head of the exchange about the progress of replication policies.
 pub const PLACEMENT_HEAD: &[u8] = b"placement/1";
 
-/// Reports this site's progress with the replication policies to peers.
-pub trait PlacementReports: fmt::Debug + Send + Sync + 'static {
-    /// Answers one exchange.
-    fn serve(&self, peer: NodeKey, exchange: Exchange) -> PortFuture<'_, ()>;
-}
+
 
 /// The head of the exchange in which a site reports when the images of a project were last pulled there.
 pub const PULLS_HEAD: &[u8] = b"pulls/1";
 
-/// Reports this site's pulls to peers.
-pub trait PullReports: fmt::Debug + Send + Sync + 'static {
-    /// Answers one exchange.
-    fn report_pulls(&self, peer: NodeKey, exchange: Exchange) -> PortFuture<'_, ()>;
-}
+
 
 /// This site's downloads, as a source for other sites.
 pub trait SharedDownloads: fmt::Debug + Send + Sync + 'static {
@@ -61,27 +54,29 @@ pub struct SiteServices {
     pub damage: Arc<DamageChecks>,
 }
 
-/// The handlers for peers that need more than the site. `app` assembles them.
-#[derive(Debug)]
+
+
+type Handler = Box<dyn Fn(NodeKey, Exchange) -> PortFuture<'static, ()> + Send + Sync>;
+
+/// The protocols that the services above the site offer to peers with a valid grant.
+#[derive(Default)]
 pub struct Exchanges {
-    /// The handler for password verifiers.
-    pub accounts: Arc<Accounts>,
-    /// The handler for log-ins with identity sources.
-    pub logins: Arc<dyn LoginChecks>,
-    /// The handler for reports on replication policies.
-    pub placement: Arc<dyn PlacementReports>,
-    /// The handler for the steps of log-ins at providers.
-    pub provider_logins: Arc<dyn LoginChecks>,
-    /// The handler for reports on pulls.
-    pub pulls: Arc<dyn PullReports>,
-    /// The handler for forwarded requests.
-    pub administration: Arc<dyn Administration>,
-    /// The handler that promises to keep the copies that peers prune.
-    pub keeper: Arc<dyn CopyKeeper>,
-    /// The handler that commits tags for peers.
-    pub home: Arc<dyn Home>,
+    handlers: BTreeMap<&'static [u8], Handler>,
     /// The downloads that peers follow or order.
-    pub downloads: Arc<dyn SharedDownloads>,
+    pub downloads: Option<Arc<dyn SharedDownloads>>,
+}
+
+impl Exchanges {
+    /// Sets the handler for the exchanges with this head.
+    pub fn add(&mut self, head: &'static [u8], handler: Handler) {
+        self.handlers.insert(head, handler);
+    }
+}
+
+impl fmt::Debug for Exchanges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.handlers.keys().map(|head| head.escape_ascii().to_string())).finish()
+    }
 }
 
 impl fmt::Debug for SiteServices {
@@ -93,35 +88,9 @@ impl fmt::Debug for SiteServices {
 /// Dispatches exchanges by their heads; each has its own file. A site whose grant has lapsed can only renew it.
 impl Services for SiteServices {
     fn serve(&self, peer: NodeKey, terms: PeerTerms, exchange: Exchange) -> PortFuture<'_, ()> {
-        if let Some(more) = self.site.exchanges().filter(|_| terms == PeerTerms::Full) {
-            if exchange.head == accounts::HEAD {
-                return Box::pin(async move { more.accounts.serve(peer, exchange).await });
-            }
-            if exchange.head == logins::HEAD {
-                return Box::pin(logins::serve(Arc::clone(&more.logins), peer, exchange));
-            }
-            if exchange.head == keep::HEAD {
-                return Box::pin(async move { keep::serve(&*more.keeper, &self.site, peer, exchange).await });
-            }
-            if exchange.head == hand_over::HEAD {
-                return Box::pin(async move { hand_over::serve(&*more.keeper, &self.site, peer, exchange).await });
-            }
-            if exchange.head == logins::PROVIDER_HEAD {
-                return Box::pin(logins::serve(Arc::clone(&more.provider_logins), peer, exchange));
-            }
-            if exchange.head == PLACEMENT_HEAD {
-                return Box::pin(async move { more.placement.serve(peer, exchange).await });
-            }
-            if exchange.head == PULLS_HEAD {
-                return Box::pin(async move { more.pulls.report_pulls(peer, exchange).await });
-            }
-            if exchange.head == forward::HEAD {
-                let caller = self.site.caller(peer);
-                return Box::pin(async move { forward::serve(&*more.administration, caller, exchange).await });
-            }
-            if exchange.head == home::HEAD {
-                return Box::pin(async move { home::serve(&*more.home, &self.site, peer, exchange).await });
-            }
+        let protocols = self.site.exchanges().filter(|_| terms == PeerTerms::Full);
+        if let Some(handler) = protocols.as_ref().and_then(|protocols| protocols.handlers.get(&*exchange.head)) {
+            return handler(peer, exchange);
         }
         Box::pin(async move {
             match (&*exchange.head, terms) {

@@ -1,5 +1,6 @@
 //! The single point of authorization: [`super::rights`] evaluates the rules, and the authorizer issues the permit.
 
+use crate::directory::DirectoryError;
 use std::sync::Arc;
 
 use protocol::{ProjectName, RepositoryName};
@@ -301,3 +302,24 @@ pub(super) fn denied(principal: &Principal) -> AccessDenial {
         PrincipalKind::User(_) | PrincipalKind::Robot(_) | PrincipalKind::Operator => AccessDenial::Forbidden,
     }
 }
+
+/// Checks the permit again before writing: rights may have changed while the client sent the body.
+pub(super) fn still(book: &DirectorySnapshot, permit: &ProjectPermit) -> Result<(), DirectoryError> {
+    if permit.holds_in(book) {
+        Ok(())
+    } else if permit.is_of_open(book) {
+        Err(not_any_more())
+    } else {
+        Err(DirectoryError::Absent("project"))
+    }
+}
+
+/// Like [`still`], for a system administrator.
+pub(super) fn still_administers(book: &DirectorySnapshot, permit: &AdminPermit) -> Result<(), DirectoryError> {
+    if permit.holds_in(book) { Ok(()) } else { Err(not_any_more()) }
+}
+
+fn not_any_more() -> DirectoryError {
+    DirectoryError::Refused("this account may not do this any more".into())
+}
+

@@ -132,3 +132,11 @@ impl fmt::Display for Permission {
         write!(f, "{}:{}", self.resource, self.action)
     }
 }
+
+/// The permission to list artifacts.
+pub const LIST_ARTIFACTS: Permission = Permission::new(Resource::Artifact, Verb::List);
+
+
+/// The permission to copy from a repository.
+pub const PULL: Permission = Permission::new(Resource::Repository, Verb::Pull);
+

@@ -1,6 +1,8 @@
 //! Constant tables of [`Permission`]s: those that robots can be given, those of each built-in role, and those of
 //! everyone in a public project. They match Harbor's pair by pair.
 
+use crate::directory::book::DirectorySnapshot;
+use protocol::record::governed::Member;
 use super::permission::{Permission, Resource, Verb};
 
 macro_rules! pairs {
@@ -210,6 +212,27 @@ pub const PROJECT_VOCABULARY: &[Permission] = pairs! {
     ExportCve: Create Read;
     Member: Create Read Update List Delete;
 };
+
+
+/// Returns a role's rank: the built-in roles from strongest to weakest, then custom ones.
+pub(super) fn place(role: u32) -> usize {
+    ROLES.iter().position(|built_in| *built_in == role).unwrap_or(ROLES.len())
+}
+
+/// Returns a user's roles in a project, the strongest first.
+#[must_use]
+pub(super) fn roles_of(book: &DirectorySnapshot, project: &protocol::record::ScopeId, user: u32) -> Vec<u32> {
+    let whole = book.memberships(project, user).filter(|(key, _)| key.repositories.is_none());
+    let mut roles: Vec<u32> = whole.filter_map(|(_, member)| weakest(member)).collect();
+    roles.sort_unstable_by_key(|role| (place(*role), *role));
+    roles.dedup();
+    roles
+}
+
+/// Returns the role by which a member is counted and shown.
+pub(super) fn weakest(member: &Member) -> Option<u32> {
+    member.roles.iter().copied().max_by_key(|role| (place(*role), *role))
+}
 
 #[cfg(test)]
 mod tests {

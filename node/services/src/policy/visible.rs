@@ -1,6 +1,7 @@
 //! The directory as one caller may see it. The HTTP server can't read the directory in any other way: `Directory::read`
 //! is private to this crate. Each lookup here is filtered by the caller's [`Sight`], or takes a permit.
 
+use wire::live::SessionUser;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -219,3 +220,12 @@ impl<'b> VisibleDirectory<'b> {
         self.sight.holder() != PrincipalKind::Anonymous
     }
 }
+
+impl VisibleDirectory<'_> {
+    /// The caller, if it is a user or the machine's operator.
+    pub fn session_user(self) -> Option<SessionUser> {
+        let admin = self.sight.sees_all(self.book);
+        self.own_account().map(|user| SessionUser { id: user.is.id, name: user.name.to_string(), admin })
+    }
+}
+

@@ -1,5 +1,11 @@
 //! Artifact listings, with details from manifests and configs, tags and accessories.
 
+use crate::policy::permission::LIST_ARTIFACTS;
+use crate::registry::findings::overview::MADE_BY;
+use crate::registry::scanning::adapter::SBOM_TYPES;
+use crate::registry::remote::manifests_unavailable;
+use storage::meta::ManifestLocation;
+use crate::registry::attached::MAX_LOOKED;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -18,16 +24,14 @@ use storage::meta::{
 };
 use storage::store::SmallBlobRead;
 
-/// The permission to list artifacts.
-pub const LIST_ARTIFACTS: Permission = Permission::new(Resource::Artifact, Verb::List);
+
 /// The permission to read one artifact.
 pub const READ_ARTIFACT: Permission = Permission::new(Resource::Artifact, Verb::Read);
 pub(super) const LIST_TAGS: Permission = Permission::new(Resource::Tag, Verb::List);
 const LIST_ACCESSORIES: Permission = Permission::new(Resource::Accessory, Verb::List);
 const READ_ADDITION: Permission = Permission::new(Resource::ArtifactAddition, Verb::Read);
 
-/// The most artifacts or tags scanned for one response, which take some tens of megabytes.
-pub const MAX_LOOKED: usize = 50_000;
+
 
 /// The most accessories of one artifact that are listed, or deleted with it.
 pub(super) const MAX_ACCESSORIES: usize = 1000;
@@ -89,6 +93,12 @@ pub struct Candidate {
     /// Its media type and kind, if requested.
     pub types: Option<(String, String)>,
 }
+
+/// Remote manifests of a repository that are fetched in one round.
+const ROUND: usize = 256;
+
+/// The artifact type of an SBOM that Harbor made.
+const HARBOR_SBOM: &str = "application/vnd.goharbor.harbor.sbom.v1";
 
 impl Registry {
     /// Returns a page of a repository's top-level artifacts, newest push first. An unknown repository has none.
@@ -364,24 +374,7 @@ impl Registry {
         Ok(())
     }
 
-    /// Reads a config of this repository, unless it is quarantined or the project's patterns exclude it.
-    pub(super) async fn config(
-        &self,
-        name: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<Option<bytes::Bytes>, ShelfError> {
-        let row = self.store.meta().blob(name, digest).await.map_err(InternalFault::from)?;
-        let row = row.filter(|_| self.check_region(name).is_ok());
-        if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, digest).await.is_err() {
-            return Ok(None);
-        }
-        let read =
-            self.store.read_small(digest, describe::MAX_CONFIG, &self.scope).await.map_err(InternalFault::from)?;
-        Ok(match read {
-            SmallBlobRead::Whole(bytes) => Some(bytes),
-            SmallBlobRead::TooLarge | SmallBlobRead::Damaged | SmallBlobRead::Absent => None,
-        })
-    }
+    
 
     /// Returns an image's build history from its config.
     ///
@@ -510,6 +503,67 @@ impl Registry {
             self.store.meta().tags_of(name, &artifact.digest, MAX_LOOKED).await.map_err(InternalFault::from)?;
         tags.extend(self.images(name).iter().filter(|image| image.digest == artifact.digest).flat_map(cached::tags));
         Ok((repository, artifact, tags))
+    }
+
+/// Fetches the manifests of a page of artifacts, and of their accessories if those are shown.
+    pub(super) async fn fetch_for_details(&self, page: &[Candidate], with: ArtifactExtras) -> Result<(), ShelfError> {
+        if self.mesh.member().is_none() {
+            return Ok(());
+        }
+        let mut items: Vec<_> = page.iter().map(|one| (one.repository.name.clone(), one.view.digest)).collect();
+        if with.accessories {
+            for Candidate { view, repository, .. } in page {
+                let mut accessories = self.about(&repository.name, &view.digest, MAX_PAGE).await?;
+                accessories.extend(self.attached_digests(&repository.name, &view.digest).await?);
+                items.extend(accessories.into_iter().map(|digest| (repository.name.clone(), digest)));
+            }
+        }
+        self.fetch.manifests_for_page(items).await.map_err(ManifestError::from)?;
+        Ok(())
+    }
+
+/// Fetches all remote manifests of a repository, for a search by type: records do not have it.
+    pub(super) async fn fetch_for_survey(
+        &self,
+        repository: &RepositoryView,
+        survey: Survey,
+    ) -> Result<(), ManifestError> {
+        // A search through more artifacts is rejected.
+        if !(survey.types || survey.artifact_types) || repository.artifacts > MAX_LOOKED as u64 {
+            return Ok(());
+        }
+        let (name, mut after) = (&repository.name, None);
+        loop {
+            let remote = self.store.meta().manifests_in(name, ManifestLocation::Remote, after, ROUND).await;
+            let remote = remote.map_err(InternalFault::from)?;
+            if !self.fetch_for_page(name, &remote.items).await? {
+                return Err(manifests_unavailable());
+            }
+            if !remote.more {
+                return Ok(());
+            }
+            after = remote.items.last().copied();
+        }
+    }
+
+/// The rows of referrers that are shown as accessories. An SBOM that a scan made gets the type of Harbor's own.
+    pub(in crate::registry) async fn accessory_views(
+        &self,
+        name: &RepositoryName,
+        referrers: &[Digest],
+    ) -> Result<Vec<ArtifactView>, ShelfError> {
+        let mut views = self.views(name, referrers).await?;
+        for view in &mut views {
+            if view.artifact_type.as_ref().is_some_and(|kind| SBOM_TYPES.contains(&kind.as_str()))
+                && self
+                    .manifest_here(name, &view.digest)
+                    .await?
+                    .is_some_and(|it| it.annotations().contains_key(MADE_BY))
+            {
+                view.artifact_type = HARBOR_SBOM.parse().ok();
+            }
+        }
+        Ok(views)
     }
 }
 

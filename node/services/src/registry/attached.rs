@@ -1,6 +1,10 @@
 //! Signatures, attestations and SBOMs that cosign attaches to an image by a tag (`sha256-<hex>.sig`) and not by a `subject`.
 //! No state: the tags are the only link.
 
+use protocol::selection::SUFFIXES;
+use protocol::selection::SIGNATURE;
+use protocol::selection::PREFIX;
+use protocol::selection::subject_of;
 use std::collections::HashSet;
 
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
@@ -11,24 +15,25 @@ use super::{InternalFault, Registry};
 use ground::workers::breathe;
 use storage::meta::{Act, ArtifactOrder, ArtifactView, CountedPage, DeletedTag, ListingRange, Page};
 
-const PREFIX: &str = "sha256-";
-const SIGNATURE: &str = ".sig";
-pub(super) const SUFFIXES: [&str; 3] = [SIGNATURE, ".att", ".sbom"];
+
+
+
 
 /// Tags read at once.
 const PAGE: usize = 64;
 
-/// Returns the subject digest encoded in an attachment tag.
-pub(super) fn subject_of(tag: &Tag) -> Option<Digest> {
-    let rest = tag.as_str().strip_prefix(PREFIX)?;
-    let hex = SUFFIXES.iter().find_map(|suffix| rest.strip_suffix(suffix))?;
-    format!("sha256:{hex}").parse().ok()
-}
+
 
 /// Whether an artifact type is that of a signature by cosign or notation.
 pub(super) fn is_signature_type(kind: &MediaType) -> bool {
     ["sigstore", "cosign", "notary"].iter().any(|signer| kind.as_str().contains(signer))
 }
+
+/// The most artifacts or tags scanned for one response, which take some tens of megabytes.
+pub const MAX_LOOKED: usize = 50_000;
+
+/// The artifact type of a signature by cosign.
+pub(super) const COSIGN_SIGNATURE: &str = "application/vnd.dev.cosign.artifact.sig.v1+json";
 
 impl Registry {
     /// The manifests attached to `subject`, each with the tag that attaches it.

@@ -1,5 +1,11 @@
 //! Audit log queries, and audit entries for events that do not change the store.
 
+use serde_json::Value;
+use wire::jobs::JobInfo;
+use crate::policy::AdminPermit;
+use storage::audit::AuditChainReport;
+use storage::audit::AuditSink;
+use storage::meta::Act;
 use std::sync::Arc;
 
 use protocol::record::ScopeId;
@@ -60,8 +66,8 @@ impl Registry {
     /// Flushes the log and returns a page, so that it covers all completed requests.
     async fn acts_of(&self, projects: Option<Vec<ScopeId>>, asked: AuditQuery) -> Result<AuditPage, AuditError> {
         let AuditQuery { filter, order, offset, limit } = asked;
-        self.announce_audit(self.upkeep.audit().flush().await).await;
-        self.upkeep.audit().page(AuditFilter { projects, ..filter }, order, offset, limit).await
+        self.announce_audit(self.log.flush().await).await;
+        self.log.page(AuditFilter { projects, ..filter }, order, offset, limit).await
     }
 
     /// Logs an event. Actions of accounts are written each time; anonymous ones are counted.
@@ -73,9 +79,9 @@ impl Registry {
         }
         let draft = AuditDraft { act: self.act(actor, request), told };
         if actor.via.credential == Credential::None {
-            self.audit_sink().note_repeated(draft);
+            self.sink().note_repeated(draft);
         } else {
-            self.audit_sink().note(draft);
+            self.sink().note(draft);
         }
     }
 
@@ -90,7 +96,7 @@ impl Registry {
         let name: Arc<str> = name.chars().take(CLAIMED).collect::<String>().into();
         let told = AuditEvent::done(Operation::Login, AuditResource::User, name.as_ref()).refused("UNAUTHORIZED");
         let act = self.act(&Actor { name, via: actor.via }, request);
-        self.audit_sink().note_repeated(AuditDraft { act, told });
+        self.sink().note_repeated(AuditDraft { act, told });
     }
 
     /// Logs the end of a browser session.
@@ -131,21 +137,10 @@ impl Registry {
             digest: *digest,
             objection: objection.map(Box::from),
         };
-        self.audit_sink().note_pull(kind, self.clock.now(), request);
+        self.sink().note_pull(kind, self.clock.now(), request);
     }
 
-    /// Logs a pull that a gate or a denial rejected. Runtimes retry, so repeats are counted.
-    pub fn note_refused_pull(
-        &self,
-        permit: &Permit<PullRight>,
-        reference: &Reference,
-        refusal: &PullRefusal,
-        request: &Arc<str>,
-    ) {
-        let after = Some(json!({ "digest": refusal.digest(), "objection": refusal.reason() }));
-        let told = AuditEvent { after, ..self.pull_event(permit, reference).refused("DENIED") };
-        self.audit_sink().note_repeated(AuditDraft { act: self.act(&self.puller(permit), request), told });
-    }
+    
 
     /// Logs that a tag resolved to an earlier version. Runtimes use `HEAD`, which is not a pull, so this has its own
     /// entry type. Repeats are counted.
@@ -160,7 +155,7 @@ impl Registry {
         let told = AuditEvent::done(Operation::Pull, AuditResource::Tag, format!("{repository}:{tag}"));
         let after = Some(json!({ "fallback": served, "newest": newest }));
         let told = AuditEvent { after, ..self.told_in(repository, told) };
-        self.audit_sink().note_repeated(AuditDraft { act: self.act(&self.puller(permit), request), told });
+        self.sink().note_repeated(AuditDraft { act: self.act(&self.puller(permit), request), told });
     }
 
     /// Logs that a user ended the wait of a pending tag.
@@ -196,7 +191,7 @@ impl Registry {
         freed: u64,
         request: &Arc<str>,
     ) {
-        if !self.audit_sink().writes(EventType { operation: Operation::Delete, kind: AuditResource::Artifact }) {
+        if !self.sink().writes(EventType { operation: Operation::Delete, kind: AuditResource::Artifact }) {
             return;
         }
         let told = AuditEvent::done(Operation::Delete, AuditResource::Artifact, format!("{repository}:{image}"));
@@ -237,6 +232,37 @@ impl Registry {
             told = self.told_in(repository, told);
         }
         self.note(actor, request, told);
+    }
+
+pub(crate) fn act(&self, actor: &Actor, request: &Arc<str>) -> Act {
+        // No name may pass for the mark of a forwarded change.
+        let (name, request) = (actor.name.replace(storage::meta::VIA_MARK, " via ").into(), Arc::clone(request));
+        Act { actor: name, at: self.clock.now(), request, via: actor.via }
+    }
+
+/// The sink for audit entries of log-ins, rejections and pulls.
+    #[must_use]
+    pub fn sink(&self) -> &AuditSink {
+        self.log.sink()
+    }
+
+/// Walks the whole audit log.
+    ///
+    /// # Errors
+    /// [`AuditError`]; a broken chain is a finding.
+    pub async fn verify_audit(&self, _permit: &AdminPermit) -> Result<AuditChainReport, AuditError> {
+        self.log.verify().await
+    }
+
+/// Audits an action for which this site writes no record of its own.
+    pub(super) fn note_site(&self, permit: &AdminPermit, name: &str, after: serde_json::Value, request: &Arc<str>) {
+        let told = AuditEvent { after: Some(after), ..AuditEvent::done(Operation::Update, AuditResource::Site, name) };
+        self.sink().note(AuditDraft { act: self.act(permit.actor(), request), told });
+    }
+
+fn note_job(&self, actor: &Actor, request: &Arc<str>, job: &JobInfo, details: Value) {
+        let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, format!("job/{}", job.id));
+        self.note(actor, request, AuditEvent { after: Some(details), ..event });
     }
 }
 

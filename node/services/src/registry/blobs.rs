@@ -77,12 +77,7 @@ pub enum ReadableBlob {
 }
 
 impl Registry {
-    /// Finds a blob without opening it (HEAD). A blob that a read would fetch counts as present.
-    pub async fn blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
-        self.admit_blob(permit, digest).await?;
-        let found = self.blob_by_name(permit, digest).await?;
-        self.if_permitted(permit, found).await?.ok_or(BlobError::Unknown)
-    }
+    
 
     pub(super) async fn blob_by_name(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.check_patterns(permit.repository(), digest).await?;
@@ -116,20 +111,7 @@ impl Registry {
         Self::usable(digest, row)
     }
 
-    /// Opens a blob, or its download, for reading.
-    ///
-    /// A missing blob is fetched only if a manifest of this repository, or the record of one, names it
-    /// (`Fetch::wanted`). `Fetch::from_sites` then checks the region, and starts or joins the single download of that
-    /// digest from other sites (`fetch/peers.rs`). The client streams it as it arrives.
-    pub async fn read_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
-        self.admit_blob(permit, digest).await?;
-        self.watch_blob(permit, digest);
-        let found = self.read_blob_in(permit, self.proxied_for(permit), digest).await;
-        if found.as_ref().is_err_and(BlobError::is_unavailable) {
-            self.recheck_images();
-        }
-        found
-    }
+    
 
     /// Opens a blob without checking gates. `place`: the upstream repository that the permit's repository proxies.
     pub(super) async fn read_blob_in(
@@ -166,16 +148,7 @@ impl Registry {
         }
     }
 
-    /// Like [`Registry::blob`], for a client about to push: the blob is retained long enough for the manifest to
-    /// arrive.
-    pub async fn blob_for_push(&self, permit: &Permit<PushRight>, digest: &Digest) -> Result<Blob, BlobError> {
-        self.check_region(permit.repository())?;
-        self.check_patterns(permit.repository(), digest).await?;
-        Box::pin(self.fetch.try_small_blob(permit.repository(), digest, SMALL_BLOB)).await;
-        let row = self.store.hold(permit.repository(), digest).await.map_err(InternalFault::from)?;
-        // A client that receives 404 uploads the blob again, which replaces a damaged copy.
-        Self::usable(digest, row.filter(|row| row.quarantined.is_none()))
-    }
+    
 
     pub(super) async fn open_blob_of(
         &self,
@@ -218,22 +191,5 @@ impl Registry {
         Ok(Blob { digest: *digest, size: row.size })
     }
 
-    /// Removes a blob from the repository. Its bytes are deleted once nothing else references them.
-    pub async fn delete_blob(
-        &self,
-        permit: &Permit<DeleteRight>,
-        digest: &Digest,
-        request: &std::sync::Arc<str>,
-    ) -> Result<(), BlobError> {
-        let act = self.act(permit.actor(), request);
-        self.store.make_room();
-        let due = self.store.due();
-        let outcome =
-            self.store.meta().unlink_blob(permit.repository(), digest, due, act).await.map_err(InternalFault::from)?;
-        match outcome {
-            UnlinkedBlob::Done => Ok(()),
-            UnlinkedBlob::Absent => Err(BlobError::Unknown),
-            UnlinkedBlob::Pinned { by } => Err(BlobError::Pinned { by }),
-        }
-    }
+    
 }

@@ -71,9 +71,7 @@ pub(super) fn tags(image: &Image) -> impl Iterator<Item = TagView> + '_ {
 }
 
 impl Registry {
-    fn stands_for_others(&self, project: &ProjectName) -> bool {
-        self.directory.read(|book| book.stands_for_others(project))
-    }
+    
 
     /// Rejects writes to a repository of a proxy project.
     pub(super) fn is_own(&self, repository: &RepositoryName) -> Result<(), ShelfError> {
@@ -85,10 +83,7 @@ impl Registry {
         if self.stands_for_others(&name.project()) { self.mirror.images(name) } else { Vec::new() }
     }
 
-    /// Looks up a cached image by reference.
-    fn cached_image(&self, name: &RepositoryName, reference: &Reference) -> Option<Image> {
-        if self.stands_for_others(&name.project()) { self.mirror.image(name, reference) } else { None }
-    }
+    
 
     /// Returns a repository's view, including its cached content.
     pub(super) fn with_cached(&self, name: &RepositoryName, own: Option<RepositoryView>) -> Option<RepositoryView> {
@@ -228,32 +223,7 @@ impl Registry {
         Ok(shown.map(|shown| shown.manifest))
     }
 
-    /// Evicts an image or a whole repository. Returns whether it was cached. The next pull fetches it again.
-    pub(super) async fn delete_cached(
-        &self,
-        actor: &Actor,
-        name: &RepositoryName,
-        reference: Option<&Reference>,
-        request: &Arc<str>,
-    ) -> Result<bool, ManifestError> {
-        let image = match reference {
-            Some(reference) => match self.cached_image(name, reference) {
-                Some(image) => Some(image.digest),
-                None => return Ok(false),
-            },
-            None => None,
-        };
-        let (mirror, repository) = (self.mirror.clone(), name.clone());
-        let work = async move { mirror.let_go(&repository, image.as_ref()).await };
-        // The eviction continues if the client disconnects.
-        let freed = self.scope.run("delete from a cache", work).await.map_err(InternalFault::from)?;
-        let Some(freed) = freed? else { return Ok(false) };
-        if let Some(image) = &image {
-            // The store itself logs the deletion of a repository.
-            self.note_uncached(actor, name, image, freed, request);
-        }
-        Ok(true)
-    }
+    
 }
 
 /// Returns a page of the wanted repositories among the sorted `names`. A row can have a long description, so only the

@@ -23,16 +23,7 @@ impl Registry {
         Ok(self.store.meta().scope(name).await? == Some(project))
     }
 
-    /// Returns a value just read by the permit's name, unless that name has passed to another project. The store learns
-    /// of that before the directory, which issues the permits.
-    pub(super) async fn if_permitted<T>(
-        &self,
-        permit: &Permit<PullRight>,
-        read: T,
-    ) -> Result<Option<T>, InternalFault> {
-        let Some(project) = permit.project() else { return Ok(Some(read)) };
-        Ok(self.keeps_name(project, &permit.repository().project()).await?.then_some(read))
-    }
+    
 
     /// Returns the caller's tenant for costly work. An account is one tenant from any address; anonymous callers are
     /// grouped by address.
@@ -45,13 +36,7 @@ impl Registry {
         }
     }
 
-    /// Returns the permit's repository if it is in a proxy project. Upstream requests are charged to the holder's
-    /// tenant.
-    pub(super) fn proxied_for(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
-        let mut place = self.mirror.place(permit.repository())?;
-        place.party = self.party_of(permit.holder(), permit.actor().via.address);
-        Some(place)
-    }
+    
 
     /// Returns a robot's tenant for costly work. Anyone can create a project with robots, so all robots of one owner
     /// are one tenant. The robots of an administrator's project form one tenant together.

@@ -4,6 +4,10 @@
 //! Harbor's items that this node does not use (UAA, the authentication proxy) are shown with fixed values and can't be
 //! changed.
 
+use crate::registry::events::networks;
+use crate::directory::settings::REPLICATION_GRACE;
+use crate::directory::settings::tagged_artifact;
+use crate::directory::settings::READ_ONLY;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -75,8 +79,7 @@ const fn none(name: &'static str) -> Item {
     item(name, Default::Text(""), Range::Fixed)
 }
 
-/// The setting that makes everything read-only.
-const READ_ONLY: &str = "read_only";
+
 /// The setting that lists the entry types which the audit log omits.
 const EVENTS_OFF: &str = "disabled_audit_log_event_types";
 /// The maximum lifetime of a token in minutes. Each node's `auth.token_ttl` also limits it, and is shown while this is
@@ -92,8 +95,7 @@ const WEBHOOKS_ON: &str = "notification_enable";
 
 const NO_FEATURE: &str = "it can't be changed here: Portolan does not have the feature it belongs to";
 
-/// The default time in seconds that a site may be offline before other sites replace its copies.
-pub(super) const REPLICATION_GRACE: i64 = 24 * 3600;
+
 
 /// Minutes of a year.
 const YEAR: i64 = 365 * 24 * 60;
@@ -284,20 +286,13 @@ impl Range {
     }
 }
 
-/// Reads `REPOSITORY:TAG`.
-pub(super) fn tagged_artifact(text: &str) -> Option<(protocol::RepositoryName, protocol::Tag)> {
-    let (repository, tag) = text.rsplit_once(':')?;
-    Some((repository.parse().ok()?, tag.parse().ok()?))
-}
+
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|word| !word.is_empty())
 }
 
-/// Parses comma-separated addresses and networks.
-pub(super) fn networks(text: &str) -> Option<Vec<AddressBlock>> {
-    words(text).map(|word| word.parse().ok()).collect()
-}
+
 
 fn unknown_type(text: &str) -> Option<&str> {
     words(text).find(|name| EventType::parse(name).is_none())
@@ -413,19 +408,15 @@ impl Registry {
         Some(self.directory.read(|book| item.value(book, 0)))
     }
 
-    /// Whether read-only mode is switched on.
-    #[must_use]
-    pub fn is_read_only(&self) -> bool {
-        self.directory.read(|book| book.configured_flag(READ_ONLY)) == Some(true)
-    }
+    
 
     /// Applies the settings to in-memory state: the entry types that the audit log writes. Call it at startup and after
     /// every directory change, which includes changes by other sites.
     pub fn obey_configuration(&self) {
         let off = self.directory.read(|book| book.configured_text(EVENTS_OFF)).unwrap_or_default();
         let off: BTreeSet<EventType> = words(&off).filter_map(EventType::parse).collect();
-        if off != self.audit_sink().switched_off() {
-            self.audit_sink().switch_off(off);
+        if off != self.sink().switched_off() {
+            self.sink().switch_off(off);
         }
     }
 }

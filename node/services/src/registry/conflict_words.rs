@@ -2,6 +2,17 @@
 //!
 //! Only fields listed here are shown, so a new field of a record can't leak a secret.
 
+use crate::policy::AdminPermit;
+use crate::registry::Registry;
+use crate::registry::records::MOST;
+use crate::registry::records::history_entry;
+use protocol::record::ValueLayout as _;
+use protocol::trust::Judge as _;
+use protocol::trust::MeshTrust;
+use storage::error::InternalFault;
+use storage::meta::Conflict;
+use wire::history::HistoryEntry;
+use wire::history::OpenConflict;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -202,6 +213,31 @@ pub(super) fn differences(book: &DirectorySnapshot, topic: &Topic, versions: &[V
 
 fn cut(text: &str) -> String {
     text.chars().take(MAX_CHARS).chain(text.chars().nth(MAX_CHARS).map(|_| '…')).collect()
+}
+
+
+fn open_conflict(trust: &MeshTrust, book: &DirectorySnapshot, conflict: &Conflict) -> OpenConflict {
+    let topic = &conflict.topic;
+    let versions: Vec<_> = conflict.heads.iter().map(|head| Version::of(topic.kind, head)).collect();
+    let (subject, project) = conflict_words::subject(book, topic, &versions);
+    let heads = conflict.heads.iter().zip(conflict_words::differences(book, topic, &versions));
+    OpenConflict {
+        kind: conflict.topic.kind.to_string(),
+        what: called(&conflict.topic),
+        subject,
+        project,
+        sides: conflict.count,
+        heads: heads.map(|(head, differences)| HistoryEntry { differences, ..history_entry(trust, head) }).collect(),
+    }
+}
+
+
+impl Registry {
+/// Lists unresolved conflicts.
+    pub async fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, InternalFault> {
+        let (conflicts, trust) = (self.store.meta().conflicts(MOST).await?, self.store.meta().trust());
+        Ok(conflicts.iter().map(|conflict| self.directory.read(|book| open_conflict(&trust, book, conflict))).collect())
+    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Copies artifacts between repositories of this node: content by reference, then each manifest through the normal
 //! publishing path. Stateless: a copy that failed half-way is restarted and reuses the parts already there.
 
+use crate::policy::permission::PULL;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
@@ -15,8 +16,7 @@ use crate::policy::{Permission, ProjectPermit, Resource, Verb};
 use storage::meta::{MountBlob, StoredManifest};
 
 const CREATE: Permission = Permission::new(Resource::Artifact, Verb::Create);
-/// The permission to copy from a repository.
-pub const PULL: Permission = Permission::new(Resource::Repository, Verb::Pull);
+
 
 /// The most manifests of one copy: an index, its children, and all their accessories.
 const MAX_COPIED: usize = 2000;

@@ -1,5 +1,8 @@
 //! Damaged blobs: a repeated download triggers a check, and a worker repairs damaged blobs from other sites.
 
+use crate::registry::repair::FIRST_PAUSE;
+use crate::registry::repair::LONGEST_PAUSE;
+use crate::registry::repair::REPOSITORIES;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -26,12 +29,10 @@ const CHECK_SPEED: u64 = 8;
 /// A blob is checked at most once in this time because of clients.
 const CHECK_AGAIN: Duration = Duration::from_secs(3600);
 
-/// The pause after a failed repair. It doubles with each further one.
-const FIRST_PAUSE: Duration = Duration::from_secs(2);
-const LONGEST_PAUSE: Duration = Duration::from_secs(600);
 
-/// Repositories of a blob through which a repair is tried.
-const REPOSITORIES: usize = 8;
+
+
+
 
 /// Recent downloads, without a lock: each slot has a hash of client and blob in its upper half, then the second of the
 /// download, and in the lowest bit whether the blob was checked.
@@ -42,13 +43,9 @@ pub(super) struct DamageState {
 }
 
 impl DamageState {
-    pub(super) fn new(parts: &super::OpenRegistry) -> Self {
-        let (store, clock, rate) = (
-            Arc::clone(&parts.store),
-            Arc::clone(&parts.clock),
-            parts.upkeep.parts.scrub_rate.saturating_mul(CHECK_SPEED),
-        );
-        let checks = Rechecks::new(store, clock, parts.scope.clone(), rate, CHECK_AGAIN);
+    pub(super) fn new(node: &Handles) -> Self {
+        let rate = node.config.scrub.rate.0.saturating_mul(CHECK_SPEED);
+        let checks = Rechecks::new(Arc::clone(&node.store), Arc::clone(&node.clock), node.scope.clone(), rate, CHECK_AGAIN);
         Self { recent: (0..SLOTS).map(|_| AtomicU64::default()).collect(), checks }
     }
 }
@@ -82,45 +79,7 @@ impl Registry {
         }
     }
 
-    /// Repairs damaged blobs from other sites, as long as it is polled.
-    pub async fn repair_blobs(&self) {
-        // The next attempt at each blob, and the pause after it.
-        let mut due = BTreeMap::<Digest, (Duration, Duration)>::new();
-        let mut signal = self.store.damage_signal();
-        loop {
-            signal.mark_unchanged();
-            let (damaged, now) = (self.store.damaged_blobs().await.unwrap_or_default(), self.clock.monotonic());
-            due = damaged.into_iter().map(|it| (it, due.get(&it).copied().unwrap_or((now, FIRST_PAUSE)))).collect();
-            let ready: Vec<_> = due.extract_if(.., |_, (at, _)| *at <= now).collect();
-            for (digest, (_, pause)) in ready {
-                if !Box::pin(self.repair_blob(&digest)).await {
-                    due.insert(digest, (self.clock.monotonic() + pause, (pause * 2).min(LONGEST_PAUSE)));
-                }
-            }
-            let wait = due.values().map(|(at, _)| at.saturating_sub(self.clock.monotonic())).min();
-            tokio::select! {
-                _ = signal.changed() => {}
-                () = self.clock.sleep(wait.unwrap_or_default()), if wait.is_some() => {}
-            }
-        }
-    }
+    
 
-    /// Returns whether a blob was repaired. A proxy cache and a metered site leave it to the next pull.
-    async fn repair_blob(&self, digest: &Digest) -> bool {
-        if self.mesh.member().is_none() || self.fetch.is_metered_here() {
-            return false;
-        }
-        for repository in self.store.meta().blob_repositories(digest, REPOSITORIES).await.unwrap_or_default() {
-            if matches!(self.fetch.wanted(&repository, digest).await, Ok(None)) {
-                continue;
-            }
-            if let Some(pace) = self.background_pace(&repository).await
-                && self.fetch.paced_blob(&repository, digest, pace).await.is_ok()
-            {
-                tracing::info!(%digest, "a damaged blob was repaired from another site");
-                return true;
-            }
-        }
-        false
-    }
+    
 }

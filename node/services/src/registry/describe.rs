@@ -6,6 +6,8 @@
 //! `arm64be`, `History` drops unknown members, and `ImageConfiguration` refuses a config without `rootfs` or with one
 //! mistyped member.
 
+use crate::registry::stored::MAX_CONFIG;
+use crate::registry::attached::COSIGN_SIGNATURE;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -15,8 +17,7 @@ use serde_json::{Map, Value};
 
 use storage::meta::StoredManifest;
 
-/// Longest config that is read to be shown, in bytes.
-pub(super) const MAX_CONFIG: u64 = 256 * 1024;
+
 
 /// The bytes of manifests and configs read for one response.
 const MAX_READ: u64 = 8 << 20;
@@ -311,8 +312,7 @@ pub(super) fn history(config: &[u8]) -> Option<Value> {
     Some(config.remove("history").filter(Value::is_array).unwrap_or_else(|| Value::Array(Vec::new())))
 }
 
-/// The artifact type of a signature by cosign.
-pub(super) const COSIGN_SIGNATURE: &str = "application/vnd.dev.cosign.artifact.sig.v1+json";
+
 
 /// Returns Harbor's type name for an accessory.
 #[must_use]
@@ -324,6 +324,14 @@ pub fn accessory_kind(artifact_type: Option<&str>) -> &'static str {
         Some(_) | None => "subject.accessory",
     }
 }
+
+
+/// The annotation of an SBOM that a site made.
+pub(super) const MADE_BY: &str = "dev.portolan.scanner";
+
+
+/// The formats of SBOMs, the preferred first.
+pub(in crate::registry) const SBOM_TYPES: [&str; 2] = ["application/vnd.cyclonedx+json", "application/spdx+json"];
 
 #[cfg(test)]
 mod tests {

@@ -65,7 +65,7 @@ impl Registry {
             && self.fetch.running() < MAX_RUNNING
             && request.terms.state.progress <= MAX_PROGRESS
             && self.fetch.check_region(repository).is_ok();
-        let spare = self.upkeep.parts.room.spare().saturating_sub(self.fetch.running_bytes());
+        let spare = self.room.spare().saturating_sub(self.fetch.running_bytes());
         let has_room = |size: Option<u64>| size.is_some_and(|size| size <= spare);
         if !is_able {
             return Err(BlobArrival::Declined);

@@ -176,7 +176,7 @@ impl Registry {
         }
         match published {
             Ok(()) => {
-                self.upkeep.home_tags.count(peer, records, self.clock.monotonic());
+                self.home_tags.count(peer, records, self.clock.monotonic());
                 Ok(HomeVerdict::Done)
             }
             Err(ManifestError::Missing { .. }) => Ok(HomeVerdict::NotYet),
@@ -201,10 +201,10 @@ impl Home for Registry {
             if let Err(refusal) = self.check_region(&tagging.repository) {
                 return HomeVerdict::Refused(format!("{refusal} as the project's tag_home"));
             }
-            if self.is_leaving() || self.upkeep.home_tags.is_over_rate(peer, self.clock.monotonic()) {
+            if self.is_leaving() || self.home_tags.is_over_rate(peer, self.clock.monotonic()) {
                 return HomeVerdict::NotYet;
             }
-            let Some(_place) = self.upkeep.home_tags.take(peer, Party::Project(project)).await else {
+            let Some(_place) = self.home_tags.take(peer, Party::Project(project)).await else {
                 return HomeVerdict::NotYet;
             };
             self.tag_here(peer, project, tagging).await.unwrap_or_else(|error| match error {

@@ -58,21 +58,7 @@ impl Registry {
         Ok(self.directory.change(&act, decide).await?)
     }
 
-    /// Removes the labels of a deleted manifest, so that a later push of it starts without them. On failure they stay
-    /// on the invisible manifest.
-    pub(super) async fn forget_labels(&self, repository: &RepositoryName, digest: &Digest, act: &Act) {
-        let has_any = self.directory.read(|book| book.labels_on(repository, digest).next().is_some());
-        if !has_any {
-            return;
-        }
-        let decide = |draft: &mut DirectoryDraft<'_>| {
-            draft.forget_labels_of(repository, digest);
-            Ok::<_, DirectoryError>(())
-        };
-        if let Err(error) = self.directory.change(act, decide).await {
-            tracing::warn!(%repository, %digest, %error, "labels of a deleted manifest were not removed");
-        }
-    }
+    
 
     /// As [`Registry::forget_labels`], for all manifests of a repository.
     pub(super) async fn forget_all_labels(&self, repository: &RepositoryName, act: &Act) {

@@ -1,4 +1,4 @@
-//! Live updates for a web page: change hints (`journal`, filled by `observe`), the history of metrics (`history`,
+//! Live updates for a web page: change hints (detected by `observe`), the history of metrics (`history`,
 //! filled by `series`), and the state of its session.
 
 mod history;
@@ -15,25 +15,10 @@ pub use history::SeriesRange;
 pub use journal::{ChangeMark, HintsSince};
 
 /// The state of this module in one registry.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LiveState {
-    journal: journal::Journal,
     observer: observe::Observer,
     series: series::Recorder,
-}
-
-impl LiveState {
-    pub(super) fn new(entropy: &dyn protocol::seam::Entropy) -> Self {
-        Self { journal: journal::Journal::new(entropy), observer: Default::default(), series: Default::default() }
-    }
-}
-
-impl VisibleDirectory<'_> {
-    /// The caller, if it is a user or the machine's operator.
-    pub fn session_user(self) -> Option<SessionUser> {
-        let admin = self.sight.sees_all(self.book);
-        self.own_account().map(|user| SessionUser { id: user.is.id, name: user.name.to_string(), admin })
-    }
 }
 
 impl Registry {
@@ -62,7 +47,7 @@ impl Registry {
         }
         let Some(member) = self.mesh.member() else {
             // Without an endpoint it has reached nobody since it started.
-            return Some(self.upkeep.status().await.ok()?.uptime_seconds);
+            return Some(self.local_status().await.ok()?.uptime_seconds);
         };
         member.picture().await?.alone?;
         // Only the whole overview knows whether this site has left the others.

@@ -1,4 +1,4 @@
-//! The status of a node, and the parts that its maintenance jobs work on.
+//! The status of a node.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use protocol::Timestamp;
 use protocol::seam::Clock;
 
-use super::jobs::{GcJob, PREFETCH_LIMITS, ScrubJob, kinds};
+use super::jobs::{GcJob, ScrubJob};
 use super::{InternalFault, Registry};
 use crate::jobs::Jobs;
 use crate::policy::AdminPermit;
@@ -28,112 +28,32 @@ fn disk_status(room: room::RoomStatus) -> DiskStatus {
     DiskStatus { total, available, refusing_uploads, ballast, coming: None }
 }
 
-/// The node's components that maintenance needs.
-#[derive(Debug)]
-pub struct UpkeepParts {
-    /// The store.
-    pub store: Arc<Store>,
-    /// The audit log.
-    pub audit: Arc<Audit>,
-    /// The disk space monitor.
-    pub room: Room,
-    /// The metadata snapshots.
-    pub snapshots: Snapshots,
-    /// Most bytes a scrub reads in a second.
-    pub scrub_rate: u64,
-    /// The clock.
-    pub clock: Arc<dyn Clock>,
-    /// The task scope in which runs continue after the caller disconnects.
-    pub scope: TaskScope,
-    /// The data directory, for display.
-    pub data: String,
-}
 
-/// Holds the node's jobs and reports its status.
-#[derive(Debug)]
-pub struct Upkeep {
-    pub(super) parts: UpkeepParts,
-    started: (Timestamp, Duration),
-    listen: OnceLock<Vec<String>>,
-    jobs: Arc<Jobs<Registry>>,
-    /// Each tenant's slots for prefetch jobs.
-    pub(super) prefetches: WorkSlots,
-    pub(super) home_tags: super::home::HomeShares,
-    /// The replication policies that fail or lag here.
-    pub(super) replication: tokio::sync::watch::Sender<Vec<wire::replication_status::ReplicationTrouble>>,
-    /// Set when the jobs are opened.
-    /// Weak, because the metrics read their gauges from this value.
-    pub(super) metrics: OnceLock<std::sync::Weak<Metrics>>,
-}
 
-impl Upkeep {
-    /// Creates the maintenance state of a node that starts now.
-    #[must_use]
-    pub fn new(parts: UpkeepParts) -> Arc<Self> {
-        let started = (parts.clock.now(), parts.clock.monotonic());
-        let jobs = Jobs::new(kinds(), Arc::clone(&parts.store), Arc::clone(&parts.clock), parts.scope.clone());
-        let prefetches = WorkSlots::new(PREFETCH_LIMITS);
-        let home_tags = super::home::HomeShares::default();
-        Arc::new(Self {
-            parts,
-            started,
-            listen: OnceLock::new(),
-            jobs,
-            prefetches,
-            home_tags,
-            replication: Default::default(),
-            metrics: OnceLock::new(),
-        })
-    }
-
+impl Registry {
     /// Records the addresses the node listens on. Only the first call has an effect.
     pub fn listens_on(&self, addresses: Vec<String>) {
         let _ = self.listen.set(addresses);
     }
 
-    /// The jobs. The caller has checked a permit, or is the node itself.
-    #[must_use]
-    pub const fn jobs(&self) -> &Arc<Jobs<Registry>> {
-        &self.jobs
-    }
-
-    /// The audit log. The caller has checked a permit, or is the node itself.
-    #[must_use]
-    pub const fn audit(&self) -> &Arc<Audit> {
-        &self.parts.audit
-    }
-
-    /// Whether the disk is too full for uploads.
-    pub fn is_refusing_uploads(&self) -> bool {
-        self.parts.room.status().is_ok_and(|room| room.refusing_uploads.is_some())
-    }
-
-    /// Restores the ballast file when there is enough free space.
-    pub fn restore_ballast(&self) {
-        if let Err(error) = self.parts.room.restore_ballast() {
-            tracing::debug!(%error, "the ballast file is not in place");
-        }
-    }
-
     /// Returns the node's status, without the governance data.
-    pub async fn status(&self) -> Result<Status, StoreError> {
-        let parts = &self.parts;
-        let uptime = parts.clock.monotonic().saturating_sub(self.started.1);
-        let coming = if parts.store.is_tight() { Some(parts.store.coming().await?) } else { None };
+    pub async fn local_status(&self) -> Result<Status, StoreError> {
+        let uptime = self.clock.monotonic().saturating_sub(self.started.1);
+        let coming = if self.store.is_tight() { Some(self.store.coming().await?) } else { None };
         Ok(Status {
             version: env!("CARGO_PKG_VERSION").into(),
             started: self.started.0,
             uptime_seconds: uptime.as_secs(),
             listen: self.listen.get().cloned().unwrap_or_default(),
-            data: parts.data.clone(),
-            read_only: parts.store.health().read_only().map(|fallen| fallen.cause.clone()),
-            counts: parts.store.meta().counts().await?,
-            disk: DiskStatus { coming, ..parts.room.status().map(disk_status).unwrap_or_default() },
-            uploads: parts.store.uploads().count(),
+            data: self.data.clone(),
+            read_only: self.store.health().read_only().map(|fallen| fallen.cause.clone()),
+            counts: self.store.meta().counts().await?,
+            disk: DiskStatus { coming, ..self.room.status().map(disk_status).unwrap_or_default() },
+            uploads: self.store.uploads().count(),
             gc: self.jobs.latest::<GcJob>().map(|(ended, outcome)| LastRun { ended, outcome }),
             scrub: self.jobs.latest::<ScrubJob>().map(|(ended, outcome)| LastRun { ended, outcome }),
-            damaged_blobs: Some(parts.store.damaged_blobs().await?.len() as u64),
-            snapshot: parts.snapshots.newest(),
+            damaged_blobs: Some(self.store.damaged_blobs().await?.len() as u64),
+            snapshot: self.snapshots.newest(),
             out_of_mesh: None,
             other_sites: Vec::new(),
             contested_ids: Vec::new(),
@@ -142,7 +62,7 @@ impl Upkeep {
             deleted_unseen: Vec::new(),
             unscanned: 0,
             scanning: wire::scanning::ScanningStatus::default(),
-            replication: self.replication.borrow().clone(),
+            replication: self.replication_troubles(),
             copies: None,
             silent_proxy: None,
             outbound_proxy: None,
@@ -150,9 +70,7 @@ impl Upkeep {
             outage: Default::default(),
         })
     }
-}
 
-impl Registry {
     /// Returns the node's status.
     pub async fn status(&self, _permit: &AdminPermit) -> Result<Status, InternalFault> {
         let contested = self.directory.read(crate::directory::DirectorySnapshot::contested);
@@ -164,29 +82,19 @@ impl Registry {
         let (scanning, unscanned) = Box::pin(self.scanning_status()).await;
         let (held, deleted_unseen) = (self.store.on_hold().await?, self.deleted_unseen().await?);
         let (catching_up, outage, copies) = (self.mesh.is_catching_up(), self.outage_status(), self.copy_counts());
-        let status = Status { held, deleted_unseen, catching_up, outage, copies, ..self.upkeep.status().await? };
+        let status = Status { held, deleted_unseen, catching_up, outage, copies, ..self.local_status().await? };
         Ok(Status { out_of_mesh, other_sites, contested_ids, made_twice, unscanned, scanning, ..status })
     }
 
     /// The audit log.
     #[must_use]
     pub fn audit(&self, _permit: &AdminPermit) -> &Arc<Audit> {
-        self.upkeep.audit()
+        self.audit.log()
     }
 
-    /// The sink for audit entries of log-ins, rejections and pulls.
-    #[must_use]
-    pub fn audit_sink(&self) -> &AuditSink {
-        self.upkeep.audit().sink()
-    }
+    
 
-    /// Walks the whole audit log.
-    ///
-    /// # Errors
-    /// [`AuditError`]; a broken chain is a finding.
-    pub async fn verify_audit(&self, _permit: &AdminPermit) -> Result<AuditChainReport, AuditError> {
-        self.upkeep.audit().verify().await
-    }
+    
 }
 
 #[cfg(test)]

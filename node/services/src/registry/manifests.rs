@@ -1,5 +1,9 @@
 //! Manifests: resolve, publish, delete.
 
+use crate::registry::delete::Deleted;
+use crate::registry::push::ManifestPush;
+use crate::registry::push::PushedManifest;
+use crate::registry::errors::MAX_TAGS;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,8 +19,7 @@ use crate::proxy::SourceTime;
 use storage::meta::{DeletedManifest, PublishManifest, PublishOutcome, StoredManifest};
 use storage::store::StoreError;
 
-/// Most tags one push may set.
-const MAX_TAGS: usize = 100;
+
 
 /// A failure to read, publish or delete a manifest.
 #[derive(Debug, thiserror::Error)]
@@ -118,42 +121,11 @@ impl From<StoreError> for ManifestError {
     }
 }
 
-/// A request to push a manifest.
-#[derive(Clone, Debug)]
-pub struct ManifestPush {
-    /// The digest that it must have, or a tag.
-    pub reference: Reference,
-    /// Additional tags for it (`?tag=`).
-    pub tags: Vec<Tag>,
-    /// The media type that the client declared.
-    pub media_type: Option<MediaType>,
-    /// The exact bytes.
-    pub body: Bytes,
-    /// For a copy from another registry: its age there.
-    pub source_time: Option<SourceTime>,
-}
 
-/// A manifest that is durably stored in the repository.
-#[derive(Clone, Debug)]
-pub struct PushedManifest {
-    /// Its digest.
-    pub digest: Digest,
-    /// The digest of its subject.
-    pub subject: Option<Digest>,
-    /// The tags that now point to it, or will if they are pending.
-    pub tags: Vec<Tag>,
-    /// Whether its tags wait until it passes the gates.
-    pub is_held: bool,
-}
 
-/// The result of a durable manifest delete.
-#[derive(Clone, Debug)]
-pub struct Deleted {
-    /// The tags that were deleted with it.
-    pub tags: Vec<Tag>,
-    /// A live manifest that references it. It is served for as long as that one is.
-    pub kept_by: Option<Digest>,
-}
+
+
+
 
 impl Registry {
     /// The pushed manifest that a reference names, before any gate.
@@ -168,50 +140,9 @@ impl Registry {
         }
     }
 
-    /// Counts a pull that served the manifest's content, not just its name.
-    pub fn count_pull(&self, permit: &Permit<PullRight>, reference: &Reference, digest: &Digest) {
-        if !permit.ignores_pulls() {
-            self.pulls.count(permit.repository(), *digest, reference, self.clock.now());
-        }
-    }
+    
 
-    /// Publishes a manifest, which is validated, complete and durable when this returns. The work continues if the
-    /// client disconnects.
-    ///
-    /// # Errors
-    /// [`ManifestError`]; nothing was written then.
-    pub async fn push_manifest(
-        &self,
-        permit: &Permit<policy::PushRight>,
-        push: ManifestPush,
-        request: &Arc<str>,
-    ) -> Result<PushedManifest, ManifestError> {
-        self.check_region(permit.repository())?;
-        let parsed = Manifest::parse(&push.body, push.media_type.as_ref())?;
-        let (digest, tags) = Self::name(&push)?;
-        let act = self.act(permit.actor(), request);
-        let project = self.project_for_push(&permit.repository().project(), &act).await?;
-        let project = project.ok_or(ManifestError::NoProject)?;
-        let mut publish = PublishManifest::of(permit.repository(), digest, &parsed, push.body, self.store.due(), act);
-        if let Some(source) = push.source_time {
-            let dated = Box::pin(self.time_of_copy((permit.repository(), &digest), &parsed, source));
-            publish.source_pushed = Some(dated.await?);
-        }
-        let publish = PublishManifest {
-            project: permit.project(),
-            tags: tags.clone(),
-            sparse: project.sparse,
-            quota: self.quota_of(&project.name),
-            ..publish
-        };
-        let (subject, quota) = (publish.subject, publish.quota);
-        let outcome = self.publish_or_hold(publish).await;
-        if let Some(limit) = quota {
-            let push = (tags.as_slice(), &*permit.actor().name);
-            self.note_quota((permit.repository(), digest), push, limit, outcome.as_ref().err()).await;
-        }
-        Ok(PushedManifest { digest, subject, tags, is_held: outcome? })
-    }
+    
 
     /// Publishes a manifest, after fetching the parts of it that are only at other sites.
     pub(super) async fn publish_with_parts(&self, publish: PublishManifest) -> Result<(), ManifestError> {
@@ -269,62 +200,7 @@ impl Registry {
         }
     }
 
-    /// Returns the digest that the body must have, and the push's tags without duplicates.
-    fn name(push: &ManifestPush) -> Result<(Digest, Vec<Tag>), ManifestError> {
-        let mut tags = push.tags.clone();
-        let digest = match &push.reference {
-            Reference::Digest(expected) => {
-                let actual = Digest::of(expected.algorithm(), &push.body);
-                if actual != *expected {
-                    return Err(ManifestError::DigestMismatch { expected: *expected, actual });
-                }
-                actual
-            }
-            Reference::Tag(tag) => {
-                tags.insert(0, tag.clone());
-                Digest::sha256(&push.body)
-            }
-        };
-        let mut seen = std::collections::BTreeSet::new();
-        tags.retain(|tag| seen.insert(tag.clone()));
-        if tags.len() > MAX_TAGS {
-            return Err(ManifestError::TooManyTags { found: tags.len() });
-        }
-        Ok((digest, tags))
-    }
+    
 
-    /// Deletes a manifest and the tags that name it.
-    ///
-    /// # Errors
-    /// [`ManifestError::Unknown`].
-    pub async fn delete_manifest(
-        &self,
-        permit: &Permit<DeleteRight>,
-        digest: &Digest,
-        request: &Arc<str>,
-    ) -> Result<Deleted, ManifestError> {
-        let act = self.act(permit.actor(), request);
-        self.store.make_room();
-        let due = self.store.due();
-        let outcome = self
-            .store
-            .meta()
-            .delete_manifest(permit.repository(), digest, due, act.clone())
-            .await
-            .map_err(InternalFault::from)?;
-        match outcome {
-            DeletedManifest::Done { tags, kept_by } => {
-                self.forget_labels(permit.repository(), digest, &act).await;
-                Ok(Deleted { tags, kept_by })
-            }
-            DeletedManifest::Absent => {
-                let reference = Reference::Digest(*digest);
-                if self.delete_cached(permit.actor(), permit.repository(), Some(&reference), request).await? {
-                    return Ok(Deleted { tags: Vec::new(), kept_by: None });
-                }
-                Err(ManifestError::Unknown)
-            }
-            DeletedManifest::NotHome(site) => Err(ManifestError::NotHome(site)),
-        }
-    }
+    
 }

@@ -2,6 +2,9 @@
 //! pattern. A lookup of one kind never finds the other kind, nor a membership of another project (CVE-2022-31667 and
 //! the like).
 
+use crate::policy::roles::place;
+use crate::policy::roles::roles_of;
+use crate::policy::roles::weakest;
 use std::sync::Arc;
 
 use protocol::Timestamp;
@@ -74,25 +77,11 @@ impl MemberSelector {
     }
 }
 
-/// Returns a role's rank: the built-in roles from strongest to weakest, then custom ones.
-pub(super) fn place(role: u32) -> usize {
-    ROLES.iter().position(|built_in| *built_in == role).unwrap_or(ROLES.len())
-}
 
-/// Returns a user's roles in a project, the strongest first.
-#[must_use]
-pub(super) fn roles_of(book: &DirectorySnapshot, project: &protocol::record::ScopeId, user: u32) -> Vec<u32> {
-    let whole = book.memberships(project, user).filter(|(key, _)| key.repositories.is_none());
-    let mut roles: Vec<u32> = whole.filter_map(|(_, member)| weakest(member)).collect();
-    roles.sort_unstable_by_key(|role| (place(*role), *role));
-    roles.dedup();
-    roles
-}
 
-/// Returns the role by which a member is counted and shown.
-pub(super) fn weakest(member: &Member) -> Option<u32> {
-    member.roles.iter().copied().max_by_key(|role| (place(*role), *role))
-}
+
+
+
 
 fn shown(book: &DirectorySnapshot, key: &MemberKey, member: &Member) -> Option<ProjectMembership> {
     let name = match key.entity {

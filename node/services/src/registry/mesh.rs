@@ -1,5 +1,6 @@
 //! Mesh administration: sites, invitations and revocations. The site owns all state.
 
+use protocol::roster::Roster as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -24,11 +25,7 @@ use storage::meta::Operation;
 const MAX_NAMED: usize = 1000;
 
 impl Registry {
-    /// This site's mesh handle, for forwarded requests.
-    #[must_use]
-    pub const fn site(&self) -> &Arc<Site> {
-        &self.mesh
-    }
+    
 
     /// The mesh as this site sees it.
     pub async fn mesh(&self, _permit: &AdminPermit) -> MeshOverview {
@@ -36,11 +33,7 @@ impl Registry {
         MeshOverview { congestion_control: Some(control), ..self.mesh.shown().await }
     }
 
-    /// Whether this site is about to leave its mesh. Until that is decided, it accepts no changes.
-    #[must_use]
-    pub fn is_leaving(&self) -> bool {
-        self.mesh.is_leaving()
-    }
+    
 
     /// Invites a site. Returns the token for its machine.
     pub async fn invite(
@@ -225,10 +218,23 @@ impl Registry {
         Ok(said)
     }
 
-    /// Audits an action for which this site writes no record of its own.
-    pub(super) fn note_site(&self, permit: &AdminPermit, name: &str, after: serde_json::Value, request: &Arc<str>) {
-        let told = AuditEvent { after: Some(after), ..AuditEvent::done(Operation::Update, AuditResource::Site, name) };
-        self.audit_sink().note(AuditDraft { act: self.act(permit.actor(), request), told });
+    
+
+/// Removes a site that was shut down. Without `force`, it must respond and hold no last copy.
+    pub async fn retire_site(
+        &self,
+        permit: &AdminPermit,
+        site: &str,
+        force: bool,
+        request: &Arc<str>,
+    ) -> Result<RemovedSite, MeshError> {
+        let _turn = self.lock_departures().await;
+        self.allow_departure(self.departing_node(Some(site))?, force).await?;
+        let removed = Box::pin(self.end_site(permit, site, SiteEndReason::Retired, request)).await?;
+        if force {
+            self.note_site(permit, site, json!({ "forced": true }), request);
+        }
+        Ok(removed)
     }
 }
 

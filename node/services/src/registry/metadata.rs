@@ -138,24 +138,6 @@ pub fn all(settings: &ProjectSettings) -> Metadata {
     all
 }
 
-impl ProjectChange {
-    /// Adds a change that sets `name`, or unsets it with `None`.
-    ///
-    /// # Errors
-    /// As [`normal`].
-    pub fn set(&mut self, name: &str, value: Option<&str>) -> Result<(), DirectoryError> {
-        let kept = value.map(|value| normal(name, value)).transpose()?;
-        match name {
-            PUBLIC => self.public = Some(kept.is_some_and(|kept| kept == "true")),
-            TAG_HOME => self.mode = Some(kept.map_or(TagMode::Converge, TagMode::Home)),
-            SPARSE => self.sparse = Some(kept.is_some_and(|kept| kept == "true")),
-            _ if NAMES.iter().any(|(known, ..)| *known == name) => self.metadata.push((name.to_owned(), kept)),
-            // Unsets nothing: keys that are not metadata names can't be changed this way.
-            _ => {}
-        }
-        Ok(())
-    }
-}
 
 /// Two settings decide when retention deletes images, so changing them takes the right to change retention.
 fn check_retention_right(
@@ -229,6 +211,26 @@ impl Registry {
         }
     }
 }
+
+
+
+    /// Adds a change that sets `name`, or unsets it with `None`.
+    ///
+    /// # Errors
+    /// As [`normal`].
+    pub fn add_change(change: &mut ProjectChange, name: &str, value: Option<&str>) -> Result<(), DirectoryError> {
+        let kept = value.map(|value| normal(name, value)).transpose()?;
+        match name {
+            PUBLIC => change.public = Some(kept.is_some_and(|kept| kept == "true")),
+            TAG_HOME => change.mode = Some(kept.map_or(TagMode::Converge, TagMode::Home)),
+            SPARSE => change.sparse = Some(kept.is_some_and(|kept| kept == "true")),
+            _ if NAMES.iter().any(|(known, ..)| *known == name) => change.metadata.push((name.to_owned(), kept)),
+            // Unsets nothing: keys that are not metadata names can't be changed this way.
+            _ => {}
+        }
+        Ok(())
+    }
+
 
 #[cfg(test)]
 mod tests {

@@ -1,5 +1,9 @@
 //! Projects, created by permitted users or by an administrator's push.
 
+use crate::policy::gate::still;
+use crate::policy::gate::still_administers;
+use crate::policy::gate::not_any_more;
+use crate::registry::project_details::ProjectDetails;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -30,44 +34,11 @@ pub struct NewProject {
     pub quota: Option<Option<u64>>,
 }
 
-/// Information about a project beyond its settings.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ProjectDetails {
-    /// The id of its owner, if the account still exists.
-    pub owner: Option<u32>,
-    /// The caller's roles, strongest first.
-    pub roles: Vec<u32>,
-    /// The number of repositories.
-    pub repositories: u64,
-    /// Its upstreams by id and name, in priority order.
-    pub upstreams: Vec<(u32, String)>,
-    /// The URL of the first upstream, if anyone may pull its content through the project. Used to configure runtimes.
-    pub mirror_of: Option<String>,
-    /// Whether it is a proxy cache that enforces a gate.
-    pub is_gated: bool,
-    /// Whether it has retention rules or a schedule for them.
-    pub has_retention: bool,
-    /// Whether the caller sees all of its repositories, and not only those of a grant.
-    pub is_seen_whole: bool,
-    /// Whether the caller is authenticated. Site names are hidden from everyone else.
-    pub is_for_account: bool,
-}
 
-/// Checks the permit again before writing: rights may have changed while the client sent the body.
-pub(super) fn still(book: &DirectorySnapshot, permit: &ProjectPermit) -> Result<(), DirectoryError> {
-    if permit.holds_in(book) {
-        Ok(())
-    } else if permit.is_of_open(book) {
-        Err(not_any_more())
-    } else {
-        Err(DirectoryError::Absent("project"))
-    }
-}
 
-/// Like [`still`], for a system administrator.
-pub(super) fn still_administers(book: &DirectorySnapshot, permit: &AdminPermit) -> Result<(), DirectoryError> {
-    if permit.holds_in(book) { Ok(()) } else { Err(not_any_more()) }
-}
+
+
+
 
 /// Checks that a user may own one more project.
 fn has_room(book: &DirectorySnapshot, owner: Option<u32>) -> Result<(), DirectoryError> {
@@ -83,9 +54,7 @@ fn has_room(book: &DirectorySnapshot, owner: Option<u32>) -> Result<(), Director
     )))
 }
 
-fn not_any_more() -> DirectoryError {
-    DirectoryError::Refused("this account may not do this any more".into())
-}
+
 
 impl NewProject {
     /// A private project, as a push creates it.
@@ -173,31 +142,7 @@ impl Registry {
         })
     }
 
-    /// Returns information about a project beyond its settings.
-    pub async fn about_project(&self, sight: &Sight, project: &ProjectEntry) -> Result<ProjectDetails, InternalFault> {
-        let repositories = self.count_repositories(sight, project).await?;
-        Ok(self.directory.read(|book| ProjectDetails {
-            owner: book.owner_of(project).map(|owner| owner.is.id),
-            roles: match sight.holder() {
-                PrincipalKind::User(id) => members::roles_of(book, &project.scope, id),
-                PrincipalKind::Anonymous | PrincipalKind::Robot(_) | PrincipalKind::Operator => Vec::new(),
-            },
-            repositories,
-            upstreams: ProxySettings::upstreams_of(&project.settings)
-                .into_iter()
-                .filter_map(|id| Some((id, book.upstreams().get(id)?.name.clone())))
-                .collect(),
-            is_seen_whole: sight.sees_whole(book, project),
-            is_for_account: sight.holder() != PrincipalKind::Anonymous,
-            has_retention: super::retention::has_policy(book, project),
-            is_gated: project.proxied.is_some() && super::security::enforces_gates(book, project),
-            mirror_of: ProxySettings::upstreams_of(&project.settings)
-                .first()
-                .and_then(|id| book.upstreams().get(*id))
-                .filter(|upstream| upstream.open && project.settings.public)
-                .map(|upstream| upstream.url.clone()),
-        }))
-    }
+    
 
     /// Counts the members of a project for each built-in role.
     #[must_use]

@@ -3,6 +3,7 @@
 //! State: the unwritten counts, of which a crash loses a few seconds. If too many distinct manifests are pulled between
 //! two batches, the excess counts are dropped and their number is logged.
 
+use super::Registry;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -80,6 +81,15 @@ impl PullLog {
             }
         }
         Ok(repositories)
+    }
+}
+
+
+impl Registry {
+    /// Stores the pulls counted since the last call, and returns their repositories. Counts that were not stored are
+    /// retried by the next call.
+    pub async fn flush_pull_counts(&self) -> Result<BTreeSet<RepositoryName>, MetaError> {
+        self.pulls.flush(self.store.meta()).await
     }
 }
 

@@ -37,7 +37,7 @@ fn is_unlimited(rule: &PlacementRule) -> bool {
 }
 
 impl JobKind for RebuildJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = SiteRebuildReport;
     type Error = ShelfError;
 

@@ -1,5 +1,6 @@
 //! The user's view of records: tag history, conflicts, and the operations that resolve them.
 
+use crate::registry::conflict_words::open_conflict;
 use std::sync::Arc;
 
 use protocol::delete_hold::ForwardingSite;
@@ -114,20 +115,7 @@ fn forwarded_by<'a>(trust: &MeshTrust, actor: &'a str) -> Option<(&'a str, Strin
     Some((account, grant.site.clone()))
 }
 
-fn open_conflict(trust: &MeshTrust, book: &DirectorySnapshot, conflict: &Conflict) -> OpenConflict {
-    let topic = &conflict.topic;
-    let versions: Vec<_> = conflict.heads.iter().map(|head| Version::of(topic.kind, head)).collect();
-    let (subject, project) = conflict_words::subject(book, topic, &versions);
-    let heads = conflict.heads.iter().zip(conflict_words::differences(book, topic, &versions));
-    OpenConflict {
-        kind: conflict.topic.kind.to_string(),
-        what: called(&conflict.topic),
-        subject,
-        project,
-        sides: conflict.count,
-        heads: heads.map(|(head, differences)| HistoryEntry { differences, ..history_entry(trust, head) }).collect(),
-    }
-}
+
 
 impl Registry {
     /// Returns at most `limit` versions of a tag, newest first.
@@ -161,11 +149,7 @@ impl Registry {
         Ok(records.iter().map(|held| history_entry(&trust, held)).collect())
     }
 
-    /// Lists unresolved conflicts.
-    pub async fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, InternalFault> {
-        let (conflicts, trust) = (self.store.meta().conflicts(MOST).await?, self.store.meta().trust());
-        Ok(conflicts.iter().map(|conflict| self.directory.read(|book| open_conflict(&trust, book, conflict))).collect())
-    }
+    
 
     /// Decides the digest that a tag points to, and returns it.
     ///

@@ -1,5 +1,6 @@
 //! Reads of manifests whose bytes may be stored only at other sites.
 
+use crate::registry::artifacts::ROUND;
 use protocol::{Digest, Manifest, Reference, RepositoryName};
 
 use super::artifacts::{ArtifactExtras, Candidate, MAX_LOOKED, Survey};
@@ -12,8 +13,7 @@ use storage::meta::{ManifestLocation, RepositoryView, StoredManifest};
 /// The largest blob that a `HEAD` before a push, or a mount, fetches. The client uploads a larger one.
 pub(super) const SMALL_BLOB: u64 = protocol::tree::GROUP as u64;
 
-/// Remote manifests of a repository that are fetched in one round.
-const ROUND: usize = 256;
+
 
 /// The error for a response that would be wrong without manifests of other sites.
 pub(super) fn manifests_unavailable() -> ManifestError {
@@ -65,44 +65,7 @@ impl Registry {
         Ok(self.fetch.manifests_for_page(items).await?)
     }
 
-    /// Fetches the manifests of a page of artifacts, and of their accessories if those are shown.
-    pub(super) async fn fetch_for_details(&self, page: &[Candidate], with: ArtifactExtras) -> Result<(), ShelfError> {
-        if self.mesh.member().is_none() {
-            return Ok(());
-        }
-        let mut items: Vec<_> = page.iter().map(|one| (one.repository.name.clone(), one.view.digest)).collect();
-        if with.accessories {
-            for Candidate { view, repository, .. } in page {
-                let mut accessories = self.about(&repository.name, &view.digest, MAX_PAGE).await?;
-                accessories.extend(self.attached_digests(&repository.name, &view.digest).await?);
-                items.extend(accessories.into_iter().map(|digest| (repository.name.clone(), digest)));
-            }
-        }
-        self.fetch.manifests_for_page(items).await.map_err(ManifestError::from)?;
-        Ok(())
-    }
+    
 
-    /// Fetches all remote manifests of a repository, for a search by type: records do not have it.
-    pub(super) async fn fetch_for_survey(
-        &self,
-        repository: &RepositoryView,
-        survey: Survey,
-    ) -> Result<(), ManifestError> {
-        // A search through more artifacts is rejected.
-        if !(survey.types || survey.artifact_types) || repository.artifacts > MAX_LOOKED as u64 {
-            return Ok(());
-        }
-        let (name, mut after) = (&repository.name, None);
-        loop {
-            let remote = self.store.meta().manifests_in(name, ManifestLocation::Remote, after, ROUND).await;
-            let remote = remote.map_err(InternalFault::from)?;
-            if !self.fetch_for_page(name, &remote.items).await? {
-                return Err(manifests_unavailable());
-            }
-            if !remote.more {
-                return Ok(());
-            }
-            after = remote.items.last().copied();
-        }
-    }
+    
 }

@@ -2,6 +2,9 @@
 //!
 //! An operation on one repository needs a [`ProjectPermit`]; for lists, a [`Sight`] decides which are visible.
 
+use crate::registry::errors::MAX_DESCRIPTION;
+use crate::registry::errors::ShelfError;
+use crate::registry::errors::proven;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -16,8 +19,7 @@ use storage::meta::{
     RepositoryOrder, RepositoryView, delete_in_steps,
 };
 
-/// Most bytes of a repository's description.
-pub const MAX_DESCRIPTION: usize = 64 * 1024;
+
 
 /// Repositories that a survey reads at once. With the longest descriptions they take 32 MiB.
 const SURVEYED_AT_ONCE: usize = 512;
@@ -37,77 +39,9 @@ const READ: Permission = Permission::new(Resource::Repository, Verb::Read);
 const UPDATE: Permission = Permission::new(Resource::Repository, Verb::Update);
 const DELETE: Permission = Permission::new(Resource::Repository, Verb::Delete);
 
-/// A failure to show, describe, copy or delete a repository or an artifact.
-#[derive(Debug, thiserror::Error)]
-pub enum ShelfError {
-    /// There is no such repository.
-    #[error("there is no such repository")]
-    UnknownRepository,
-    /// The repository has no such artifact.
-    #[error("this repository has no such artifact")]
-    UnknownArtifact,
-    /// The artifact has no such tag.
-    #[error("this artifact has no such tag")]
-    UnknownTag,
-    /// The tag already exists.
-    #[error("the tag {0} already exists")]
-    TagExists(protocol::Tag),
-    /// The artifact is an accessory of another, and can't stand alone.
-    #[error("this artifact is an accessory of another artifact: copy that artifact instead")]
-    Accessory,
-    /// An index needs it.
-    #[error("the index {0} names this artifact: delete that first")]
-    Needed(Digest),
-    /// The project is a proxy cache, and read-only.
-    #[error(
-        "this project is a proxy cache of other registries: you can't push, copy or tag in it. Use a regular project"
-    )]
-    OfAnother,
-    /// The artifact has no such addition.
-    #[error("an artifact of the type {0} has no such addition")]
-    NoAddition(String),
-    /// A file of the artifact can't be shown.
-    #[error("this addition of the artifact can't be shown: {0}")]
-    Unreadable(&'static str),
-    /// The description is too long.
-    #[error("a description may have at most {MAX_DESCRIPTION} bytes, this one has {found}")]
-    TooLong {
-        /// Its length.
-        found: usize,
-    },
-    /// More items than one request may scan.
-    #[error("the request would search more than {most} {what}: narrow it down")]
-    TooMany {
-        /// The kind of item.
-        what: &'static str,
-        /// The limit.
-        most: usize,
-    },
-    /// The project's tags are written at another site.
-    #[error("tags of this project can only be written at {0}: use that site")]
-    NotHome(String),
-    /// A manifest was rejected.
-    #[error(transparent)]
-    Manifest(#[from] ManifestError),
-    /// A label error.
-    #[error(transparent)]
-    Directory(#[from] DirectoryError),
-    /// The permit is for another operation: a bug in the node.
-    #[error("the permit does not cover {0} here")]
-    Unproven(Permission),
-    /// An internal error.
-    #[error(transparent)]
-    Fault(#[from] InternalFault),
-}
 
-/// Checks that a permit covers an operation.
-pub(super) fn proven(
-    permit: &ProjectPermit,
-    permission: Permission,
-    repository: &RepositoryName,
-) -> Result<(), ShelfError> {
-    if permit.covers(permission, repository) { Ok(()) } else { Err(ShelfError::Unproven(permission)) }
-}
+
+
 
 /// The filters, order and paging of a repository list.
 #[derive(Clone, Debug)]

@@ -42,11 +42,11 @@ impl Registry {
     /// Returns the node's public condition: whether it lacks space for uploads, and whether the audit log can't be
     /// written.
     pub fn condition(&self) -> (bool, bool) {
-        (self.upkeep.is_refusing_uploads(), self.upkeep.audit().is_failing())
+        (self.room.is_refusing_uploads(), self.audit.log().is_failing())
     }
 
     /// Returns the disk status.
     pub async fn volumes(&self, _permit: &SystemPermit) -> Result<DiskStatus, InternalFault> {
-        Ok(self.upkeep.status().await?.disk)
+        Ok(self.local_status().await?.disk)
     }
 }

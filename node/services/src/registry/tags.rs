@@ -1,5 +1,7 @@
 //! Tags and the catalog: sorted, paged listings.
 
+use storage::meta::Page;
+use crate::registry::errors::TagError;
 use std::sync::Arc;
 
 use protocol::{RepositoryName, Tag};
@@ -14,25 +16,7 @@ use storage::meta::{DeletedTag, Listing};
 /// Names read at once while a page of the catalog fills.
 const LOOKED_AT_ONCE: usize = 1000;
 
-/// A failure to list or delete tags.
-#[derive(Debug, thiserror::Error)]
-pub enum TagError {
-    /// Nothing was ever pushed to the repository.
-    #[error("nothing was ever pushed to this repository")]
-    UnknownRepository,
-    /// No such tag.
-    #[error("this repository has no such tag")]
-    Unknown,
-    /// The project's tags are written at another site.
-    #[error("tags of this project can only be written at {0}: delete the tag there")]
-    NotHome(String),
-    /// The tags are at an upstream, which is unavailable.
-    #[error(transparent)]
-    Mirror(#[from] MirrorError),
-    /// An internal error.
-    #[error(transparent)]
-    Fault(#[from] InternalFault),
-}
+
 
 impl Registry {
     /// A page of the tags of a repository, in ASCII order.
@@ -107,3 +91,10 @@ impl Registry {
         Ok(seen)
     }
 }
+
+impl Registry {
+    pub(super) fn page(&self, after: Option<String>, limit: Option<usize>) -> Page {
+        Page { after, limit: limit.unwrap_or(self.max_page).clamp(1, self.max_page) }
+    }
+}
+

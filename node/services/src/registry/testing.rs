@@ -1,6 +1,7 @@
 //! For tests: the status of a healthy node, and chart archives.
 #![allow(missing_docs, clippy::unwrap_used, clippy::new_without_default, reason = "for tests only")]
 
+use crate::registry::chart_testing::packed;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use protocol::Timestamp;
@@ -40,14 +41,4 @@ pub fn healthy() -> Status {
     }
 }
 
-/// An archive of these files.
-pub fn packed(files: &[(&str, &[u8])]) -> Vec<u8> {
-    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::best()));
-    for (path, bytes) in files {
-        let mut header = tar::Header::new_gnu();
-        header.set_size(bytes.len() as u64);
-        header.set_mode(0o644);
-        archive.append_data(&mut header, path, *bytes).unwrap();
-    }
-    archive.into_inner().unwrap().finish().unwrap()
-}
+

@@ -8,6 +8,10 @@
 //! the deleted image stay for the period of a hold. An image that a site still serves in place of its tag's newest
 //! version stays.
 
+use crate::directory::entry::ProjectEntry;
+use crate::jobs::handle::JobHandle;
+use std::sync::Arc;
+use wire::jobs::JobTrigger;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -265,4 +269,6 @@ impl Registry {
         self.forget_labels(repository, digest, &act).await;
         Ok(true)
     }
+
+
 }

@@ -33,7 +33,7 @@ impl ChangeShares {
 
 /// Runs the handler of a change in its party's turn.
 pub(super) async fn answer(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
-    let (route, shares, party) = (matched.route, &call.app.changes, surveys::party(call));
+    let (route, shares, party) = (matched.route, &call.api.changes, surveys::party(call));
     if matches!(route.tag, "artifact" | "scan") {
         return run_on_own_thread(call, matched, body).await;
     }
@@ -51,7 +51,7 @@ pub(super) async fn answer(call: &Call, matched: Matched, body: &mut Receiving) 
 
 async fn run_on_own_thread(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
     let bytes = body.collect_short(MAX_BODY, "a request").await?;
-    let (turn, own) = (call.app.changes.artifacts.take(surveys::party(call)).await.map_err(busy)?, call.clone());
+    let (turn, own) = (call.api.changes.artifacts.take(surveys::party(call)).await.map_err(busy)?, call.clone());
     let work = move || async move {
         let _turn = turn;
         run(&own, matched, &mut Receiving::new(Source::Memory(bytes), own.app.parts.settings.idle)).await

@@ -1,6 +1,9 @@
 //! The layers between a request and its handler: routing and authentication, CSRF protection, forwarding to another
 //! site, and authorization.
 
+use crate::registry::governed::GOVERNED_KINDS;
+use storage::audit::AuditResource;
+use storage::meta::GovernedKind;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::routing::any;
@@ -36,7 +39,7 @@ async fn admit(
     next: Next,
 ) -> Result<RoutedResponse, Error> {
     let call = &mut current.call;
-    call.route_tag = matched.route.tag;
+    call.audit_resource = Some(audit_resource(matched.route.tag));
     if let Some(error) = read_only::refusal(call, Some(matched.route.operation)) {
         current.label = "read-only";
         return Err(error);
@@ -77,7 +80,7 @@ async fn here(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Res
     let surveys = matched.route.surveys;
     let deleted = deletes::target(&matched).map(|target| (target, matched.clone()));
     let answered = match Ask::open(call, matched, body) {
-        Ok(Ask { matched, .. }) if surveys => surveys::answer(call, |call| survey(call, matched)).await,
+        Ok(Ask { matched, .. }) if surveys => crate::context::list_query(call, |call| survey(call, matched)).await,
         Ok(Ask { matched, .. }) if changes(call.method()) => super::changes::answer(call, matched, body).await,
         Ok(Ask { matched, .. }) => read(call, matched).await,
         Err(error) => Err(error),
@@ -161,3 +164,24 @@ pub(in crate::http) fn same_origin(call: &Call) -> Result<(), Error> {
         Err(Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", "this request came from a page of another website"))
     }
 }
+
+/// The resource type of an administration API request, by the tag of its route.
+fn audit_resource(tag: &str) -> AuditResource {
+    match tag {
+        "project" | "projectMetadata" => AuditResource::Project,
+        "member" => AuditResource::Member,
+        "repository" => AuditResource::Repository,
+        "artifact" => AuditResource::Artifact,
+        "user" => AuditResource::User,
+        "usergroup" => AuditResource::UserGroup,
+        "robot" => AuditResource::Robot,
+        // Many routes share this tag.
+        "mesh" => AuditResource::Configuration,
+        tag => {
+            let kind = GOVERNED_KINDS.iter().find(|kind| kind.routes.tag == tag);
+            kind.map_or(AuditResource::Configuration, |kind| GovernedKind::of(kind.record).into())
+        }
+    }
+}
+
+

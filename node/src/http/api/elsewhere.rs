@@ -189,20 +189,20 @@ pub(super) async fn by_authority(call: &Call, body: &mut Receiving) -> Result<Re
 /// Waits until the caller may have one more request in flight to another site.
 pub(super) async fn place(call: &Call, site: Option<NodeKey>) -> Result<Vec<WorkSlot>, Error> {
     let over_authority = !call.registry().site().administers();
-    in_time(call.app.forwards.take(surveys::party(call), site, over_authority)).await
+    in_time(call.api.forwards.take(surveys::party(call), site, over_authority)).await
 }
 
 /// Takes the caller's slot for a request that another site has forwarded; `None` for a direct request.
 pub(super) async fn incoming_place(call: &Call) -> Result<Option<WorkSlot>, Error> {
     let Some(through) = call.through() else { return Ok(None) };
-    let places = call.app.forwards.incoming(through.caller.node);
+    let places = call.api.forwards.incoming(through.caller.node);
     let place = places.take(surveys::party(call)).await;
     place.map(Some).map_err(|_| Error::too_many(5, "too many forwarded requests are still running: try again"))
 }
 
 /// Waits until the caller may ask all sites about an image.
 pub(super) async fn turn_to_ask_all(call: &Call) -> Result<WorkSlot, Error> {
-    in_time(call.app.forwards.all_sites.take(surveys::party(call))).await
+    in_time(call.api.forwards.all_sites.take(surveys::party(call))).await
 }
 
 async fn in_time<T, E>(turn: impl Future<Output = Result<T, E>>) -> Result<T, Error> {

@@ -2,6 +2,8 @@
 //!
 //! The shape of the body is [`crate::http::error`]'s, the same for every part of the node.
 
+use crate::registry::{PeopleError, RecordsError};
+use crate::http::challenge::Challenge;
 use http::header::ALLOW;
 use http::{HeaderValue, StatusCode};
 use serde::de::DeserializeOwned;
@@ -80,6 +82,37 @@ pub(crate) fn unprocessable(message: impl Into<String>) -> Error {
 pub(crate) fn body<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     serde_json::from_slice(bytes).map_err(|error| bad_request(error.to_string()))
 }
+
+
+impl From<RecordsError> for Error {
+    fn from(error: RecordsError) -> Self {
+        match error {
+            RecordsError::Unknown => Self::absent("MANIFEST_UNKNOWN", error.to_string()),
+            RecordsError::Settled
+            | RecordsError::NoHead
+            | RecordsError::NeedsDigest(..)
+            | RecordsError::ManifestGone(_)
+            | RecordsError::BytesGone
+            | RecordsError::ProjectDeleted(_)
+            | RecordsError::Refused(_) => Self::new(StatusCode::CONFLICT, "CONFLICT", error.to_string()),
+            RecordsError::Fault(fault) => fault.into(),
+        }
+    }
+}
+
+
+
+impl From<PeopleError> for Error {
+    fn from(error: PeopleError) -> Self {
+        match error {
+            PeopleError::Directory(error) => error.into(),
+            PeopleError::Weak(_) | PeopleError::Same => Self::bad("BAD_REQUEST", error.to_string()),
+            PeopleError::WrongPassword => Self::new(StatusCode::FORBIDDEN, "FORBIDDEN", error.to_string()),
+            PeopleError::Auth(error) => Self::authentication(error, Challenge::administration()),
+        }
+    }
+}
+
 
 #[cfg(test)]
 mod tests {

@@ -48,7 +48,7 @@ fn query_of(ask: &Ask<'_>, default_since: &str) -> Result<EventQuery, Error> {
 /// Reads a page as a survey: a cursor far back makes it long work.
 async fn page(app: &Arc<AppState>, party: Party, sight: Sight, query: EventQuery) -> Result<RegistryEventPage, Error> {
     let own = Arc::clone(app);
-    surveys::answer_for(app, party, move || async move {
+    crate::context::list_query_for(app, party, move || async move {
         Box::pin(own.parts.registry.events(&sight, &query)).await.map_err(|why| match why {
             EventError::Cursor => error::bad_request(why.to_string()),
             EventError::Meta(_) => Error::internal(why),

@@ -75,7 +75,7 @@ async fn contents(ask: &Ask<'_>) -> Result<Response, Error> {
     // A forwarding site that holds only some projects reads the answer, also if an authority relays it to here.
     let may_be_relayed = ask.call.through().is_some() && !ask.call.registry().site().administers();
     let alone = may_be_relayed || !super::elsewhere::tells(ask.call)(None);
-    surveys::answer(ask.call, move |call| async move {
+    crate::context::list_query(ask.call, move |call| async move {
         let _share = share;
         Ask::json(&call.registry().contents(&permit, (&sight, alone), &image).await?)
     })
@@ -97,7 +97,7 @@ async fn document(ask: &Ask<'_>) -> Result<Response, Error> {
         return Err(no_document());
     }
     let share = reserve(ask, layer.size)?;
-    let text = surveys::answer(ask.call, move |call| async move {
+    let text = crate::context::list_query(ask.call, move |call| async move {
         let _share = share;
         Ok(call.registry().document(&permit, &layer).await?)
     });

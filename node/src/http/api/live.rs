@@ -59,7 +59,7 @@ async fn hints_since(
     after: Option<&str>,
 ) -> Result<HintsSince, Error> {
     let (own, after) = (Arc::clone(app), after.map(str::to_owned));
-    surveys::answer_for(
+    crate::context::list_query_for(
         app,
         party,
         move || async move { Ok(own.parts.registry.changes_since(&sight, after.as_deref())) },

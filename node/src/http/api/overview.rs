@@ -43,7 +43,7 @@ async fn list_missing(ask: &Ask<'_>) -> Result<Response, Error> {
     let (registry, permit) = (ask.call.registry(), ask.administrator()?);
     let site = registry.site_named(permit, ask.call.query()?.one("site")?)?;
     let newest = registry.newest_images(permit);
-    let newest = surveys::answer(ask.call, |_| async { Ok(newest.await?) }).await?;
+    let newest = crate::context::list_query(ask.call, |_| async { Ok(newest.await?) }).await?;
     let _turn = elsewhere::turn_to_ask_all(ask.call).await?;
     Ask::json(&Box::pin(registry.missing_at(site, &newest)).await?)
 }

@@ -33,7 +33,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
 async fn plan(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let request: PolicyPlanReq = ask.read().await?;
     let plan = Box::pin(ask.call.registry().plan_policies(ask.administrator()?, &request)?);
-    Ask::json(&surveys::answer(ask.call, |_| async { Ok(plan.await?) }).await?)
+    Ask::json(&crate::context::list_query(ask.call, |_| async { Ok(plan.await?) }).await?)
 }
 
 fn number<T: FromStr>(name: &str, text: Option<&str>) -> Result<Option<T>, Error> {

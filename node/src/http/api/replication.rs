@@ -125,9 +125,3 @@ impl From<ExecutionError> for Error {
     }
 }
 
-impl From<ChangeCameBack> for Error {
-    fn from(refusal: ChangeCameBack) -> Self {
-        let error = Self::new(StatusCode::PRECONDITION_FAILED, "DENIED", refusal.to_string());
-        error.header(REPLICATED_FROM, http::HeaderValue::from_static("here"))
-    }
-}

@@ -2,6 +2,7 @@
 //!
 //! Matches here are exhaustive, so a new error does not compile until its response is chosen.
 
+use crate::registry::outside::ChangeCameBack;
 use std::time::Duration;
 
 use http::header::{ALLOW, LOCATION, RANGE};
@@ -24,7 +25,7 @@ use crate::proxy::UpstreamError;
 use crate::registry::mirror::MirrorError;
 use crate::registry::security::PullRefusal;
 use crate::registry::{
-    BlobError, CopyError, InternalFault, ManifestError, PeopleError, RecordsError, ShelfError, TagError, UploadError,
+    BlobError, CopyError, InternalFault, ManifestError,   ShelfError, TagError, UploadError,
 };
 use storage::blobs::BlobStoreError;
 use storage::meta::MetaError;
@@ -347,21 +348,6 @@ impl From<TagError> for Error {
     }
 }
 
-impl From<RecordsError> for Error {
-    fn from(error: RecordsError) -> Self {
-        match error {
-            RecordsError::Unknown => Self::absent("MANIFEST_UNKNOWN", error.to_string()),
-            RecordsError::Settled
-            | RecordsError::NoHead
-            | RecordsError::NeedsDigest(..)
-            | RecordsError::ManifestGone(_)
-            | RecordsError::BytesGone
-            | RecordsError::ProjectDeleted(_)
-            | RecordsError::Refused(_) => Self::new(StatusCode::CONFLICT, "CONFLICT", error.to_string()),
-            RecordsError::Fault(fault) => fault.into(),
-        }
-    }
-}
 
 impl<E: Into<Self> + std::fmt::Display> From<CopyError<E>> for Error {
     fn from(error: CopyError<E>) -> Self {
@@ -398,16 +384,6 @@ impl From<DirectoryError> for Error {
     }
 }
 
-impl From<PeopleError> for Error {
-    fn from(error: PeopleError) -> Self {
-        match error {
-            PeopleError::Directory(error) => error.into(),
-            PeopleError::Weak(_) | PeopleError::Same => Self::bad("BAD_REQUEST", error.to_string()),
-            PeopleError::WrongPassword => Self::new(StatusCode::FORBIDDEN, "FORBIDDEN", error.to_string()),
-            PeopleError::Auth(error) => Self::authentication(error, Challenge::administration()),
-        }
-    }
-}
 
 impl From<ShelfError> for Error {
     fn from(error: ShelfError) -> Self {
@@ -458,6 +434,15 @@ impl From<MeshError> for Error {
     }
 }
 
+
+impl From<ChangeCameBack> for Error {
+    fn from(refusal: ChangeCameBack) -> Self {
+        let error = Self::new(StatusCode::PRECONDITION_FAILED, "DENIED", refusal.to_string());
+        error.header(REPLICATED_FROM, http::HeaderValue::from_static("here"))
+    }
+}
+
+
 #[cfg(test)]
 mod tests {
     use http::HeaderName;
@@ -494,9 +479,6 @@ mod tests {
             (TagError::UnknownRepository.into(), 404, "NAME_UNKNOWN"),
             (TagError::Unknown.into(), 404, "MANIFEST_UNKNOWN"),
             (DirectoryError::Exists("x".into()).into(), 409, "CONFLICT"),
-            (RecordsError::Unknown.into(), 404, "MANIFEST_UNKNOWN"),
-            (RecordsError::Settled.into(), 409, "CONFLICT"),
-            (RecordsError::ManifestGone(d).into(), 409, "CONFLICT"),
             (staging::StagingError::Unknown.into(), 404, "BLOB_UPLOAD_UNKNOWN"),
             (staging::StagingError::TooLarge { limit: 1 }.into(), 413, "SIZE_INVALID"),
             (DigestError::UnsupportedAlgorithm.into(), 400, "UNSUPPORTED"),

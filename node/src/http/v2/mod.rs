@@ -17,6 +17,7 @@ pub mod route;
 mod tags;
 mod uploads;
 
+use std::sync::Arc;
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use protocol::Digest;
 
@@ -96,7 +97,7 @@ async fn handle(call: &Call, route: &Route, body: &mut Receiving) -> Result<Resp
         }
         (Route::Manifest { name, reference }, Method::DELETE) => {
             let here = manifests::delete(call, name, reference);
-            Box::pin(super::api::deletes::of_client(call, name, reference, here)).await
+            Arc::clone(&call.app.parts.api).delete(call, (name, reference), Box::pin(here)).await
         }
         (Route::Blob { name, digest }, Method::GET) => blobs::get(call, name, digest).await,
         (Route::Blob { name, digest }, Method::HEAD) => Box::pin(blobs::head(call, name, digest)).await,

@@ -115,7 +115,7 @@ impl Registry {
             return Ok(true);
         }
         if follower.inputs.is_none() {
-            follower.changes.place = self.last_place().await?;
+            follower.changes.place = self.store.meta().last_cursor().await?;
         }
         if is_asked && rules.all().any(|(_, rule)| rule.depends_on_pulls()) {
             self.note_pulls().await?;
@@ -140,7 +140,7 @@ impl Registry {
     async fn notice_inputs(&self, follower: &mut Follower) -> Result<PlacementView, InternalFault> {
         let roster = self.mesh.records().present();
         let view = self.placement_view().await;
-        let scrub = self.upkeep.jobs().latest::<ScrubJob>().map(|(ended, _)| ended);
+        let scrub = self.jobs.last_ended("scrub");
         let is_same = follower.inputs.as_ref().is_some_and(|(before, known)| {
             before.rules().is_same(view.rules()) && before.sites() == view.sites() && Arc::ptr_eq(known, &roster)
         });
@@ -281,7 +281,7 @@ impl Registry {
             }
         }
         for job in jobs {
-            self.upkeep.jobs().start_needed(self, &job).await;
+            self.jobs.start_needed(&job).await;
         }
     }
 }

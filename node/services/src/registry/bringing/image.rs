@@ -67,13 +67,13 @@ impl ImagePace {
     }
 
     async fn next_range(&self, left: u64) -> Result<u64, SourceError> {
-        let Registry { store, clock, upkeep, .. } = &self.registry;
+        let Registry { store, clock, room, .. } = &self.registry;
         loop {
             if let Some(why) = *self.halt.borrow() {
                 return Err(self.refuse(Outcome::Paused, why));
             } else if let Some((state, _)) = self.meter.barrier(clock.now()) {
                 return Err(self.refuse(Outcome::Paused, state.words()));
-            } else if upkeep.parts.room.spare() == 0 {
+            } else if room.spare() == 0 {
                 return Err(self.refuse(Outcome::DiskFull, State::DiskFull.words()));
             }
             match if self.rests.load(Ordering::Relaxed) { Allowance::Wait(NAP) } else { self.meter.allow(left) } {
@@ -109,9 +109,8 @@ impl DownloadPace for ImagePace {
         if self.is_for_image.load(Ordering::Relaxed) {
             self.registry.bringing.partial.lock().insert(*digest, offset);
         }
-        if let Some(metrics) = self.registry.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
+        let metrics = &self.registry.metrics;
             metrics.replication.fetched_bytes.inc_by(bytes);
-        }
     }
 
     fn halted(&self) -> Pin<Box<dyn Future<Output = String> + Send + '_>> {
@@ -151,7 +150,7 @@ impl Registry {
             };
             if missing.is_empty() {
                 return warning.map_or(Outcome::Whole, |warning| Outcome::Failed(State::NoPlatform, warning));
-            } else if self.bytes_to_go(missing.iter().map(|it| (it.digest, it.size))) > self.upkeep.parts.room.spare() {
+            } else if self.bytes_to_go(missing.iter().map(|it| (it.digest, it.size))) > self.room.spare() {
                 return Outcome::DiskFull;
             } else if round == 0
                 && let Some(leader) = self.region_leader(claim).await

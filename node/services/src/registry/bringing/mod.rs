@@ -80,8 +80,13 @@ impl Registry {
         }
     }
 
-    /// Schedules a new comparison of the repositories whose pulls were just stored.
-    pub(super) fn notice_pulls(&self, repositories: BTreeSet<RepositoryName>) {
+    /// Stores the pull counts, and schedules a new comparison of the pulled repositories. Call it periodically, and
+    /// before the store closes.
+    pub async fn store_pull_counts(&self) {
+        let repositories = self.flush_pull_counts().await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "pull counts could not be stored yet");
+            BTreeSet::new()
+        });
         if !repositories.is_empty() && self.placement_rules().all().any(|(_, rule)| rule.depends_on_pulls()) {
             self.bringing.pulled.lock().extend(repositories);
             self.bringing.wake.notify_one();

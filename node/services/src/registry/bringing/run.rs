@@ -63,7 +63,7 @@ impl ReplicateJob {
 }
 
 impl JobKind for ReplicateJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = Replicated;
     type Error = String;
 
@@ -75,7 +75,7 @@ impl JobKind for ReplicateJob {
         attempts: 1,
         storage: JobStorage::AtEnd,
         runs_unstored: true,
-        ..JobRules::new("replicate", "Fetch the images that a replication policy wants at this site")
+        while_read_only: true, ..JobRules::new("replicate", "Fetch the images that a replication policy wants at this site")
     };
 
     async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<Replicated, String> {

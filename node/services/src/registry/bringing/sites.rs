@@ -386,8 +386,4 @@ impl Registry {
     }
 }
 
-impl PlacementReports for Registry {
-    fn serve(&self, peer: NodeKey, exchange: Exchange) -> PortFuture<'_, ()> {
-        Box::pin(self.answer_site(peer, exchange))
-    }
-}
+

@@ -152,7 +152,7 @@ impl Registry {
         }
         let all: Vec<_> = board.policies.values().map(|it| (it, board.figures(it, &|_| true, (now, at)))).collect();
         let troubles: Vec<_> = all.iter().filter_map(|(work, figures)| trouble(work, figures, at)).collect();
-        if let Some(metrics) = self.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
+        let metrics = &self.metrics;
             let (levels, sites) = (&metrics.replication, || all.iter().map(|(_, figures)| figures));
             let percent = |(work, figures): &(&PolicyWork, PolicyAtSite)| {
                 let used = figures.month_bytes.saturating_mul(100).checked_div(work.policy().monthly_bytes);
@@ -164,11 +164,10 @@ impl Registry {
             levels.lag.set(sites().map(|it| it.lag_seconds).max().unwrap_or(0));
             levels.troubled.set(troubles.len() as u64);
             levels.budget_used.set(all.iter().filter_map(percent).max().unwrap_or(0));
-        }
         let figures: Vec<_> = all.iter().map(|(_, it)| (it.state, it.wanted, it.held, it.pending_bytes)).collect();
         drop(board);
         let count = troubles.len().min(MAX_TROUBLES);
-        if self.upkeep.replication.send_replace(troubles.into_iter().take(count).collect()).len() != count {
+        if self.troubles.send_replace(troubles.into_iter().take(count).collect()).len() != count {
             self.announce(ChangeTopic::Node);
         }
         if figures != published.figures {
@@ -177,3 +176,12 @@ impl Registry {
         *published = Published { at: now, has_jobs, figures };
     }
 }
+
+impl Registry {
+    /// The replication policies that fail or lag at this site.
+    #[must_use]
+    pub fn replication_troubles(&self) -> Vec<ReplicationTrouble> {
+        self.troubles.borrow().clone()
+    }
+}
+

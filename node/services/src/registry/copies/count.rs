@@ -79,7 +79,7 @@ impl Registry {
     }
 
     fn publish_counts(&self, counts: Option<CopyCounts>) {
-        if let Some(metrics) = self.upkeep.metrics.get().and_then(Weak::upgrade) {
+        let metrics = &self.metrics;
             metrics.replication.set_images(counts.iter().flat_map(|counts| {
                 [
                     ("none", counts.no_copy),
@@ -89,7 +89,6 @@ impl Registry {
                     ("uncounted", counts.uncounted),
                 ]
             }));
-        }
         *self.copies.counts.lock() = counts;
     }
 

@@ -82,22 +82,7 @@ impl Registry {
         Ok(Box::pin(self.check_departure(self.departing_node(site)?)).await?.report())
     }
 
-    /// Removes a site that was shut down. Without `force`, it must respond and hold no last copy.
-    pub async fn retire_site(
-        &self,
-        permit: &AdminPermit,
-        site: &str,
-        force: bool,
-        request: &Arc<str>,
-    ) -> Result<RemovedSite, MeshError> {
-        let _turn = self.copies.removal.lock().await;
-        self.allow_departure(self.departing_node(Some(site))?, force).await?;
-        let removed = Box::pin(self.end_site(permit, site, SiteEndReason::Retired, request)).await?;
-        if force {
-            self.note_site(permit, site, json!({ "forced": true }), request);
-        }
-        Ok(removed)
-    }
+    
 
     /// Takes this site out of the mesh, and returns the name of the authority that confirmed it. Without `force`, it has
     /// to have no last copy.
@@ -229,3 +214,11 @@ async fn parts_only_at(survey: &mut CopySurvey<'_>, batch: &ImageBatch, node: No
     }
     only.into_iter().collect()
 }
+
+impl Registry {
+    /// Lets one site depart at a time, so that two do not count on each other's copies.
+    pub async fn lock_departures(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.copies.removal.lock().await
+    }
+}
+

@@ -35,7 +35,7 @@ pub(in crate::registry) struct HandOverJob {
 }
 
 impl JobKind for HandOverJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = HandOverReport;
     type Error = MeshError;
 

@@ -100,7 +100,7 @@ impl Registry {
         tried: &mut BTreeSet<Digest>,
     ) -> Result<bool, String> {
         let missing: Vec<_> = parts.missing().filter(|part| tried.insert(part.digest)).copied().collect();
-        if missing.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.upkeep.parts.room.spare() {
+        if missing.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.room.spare() {
             return Err("it has too little disk space".into());
         }
         for part in &missing {

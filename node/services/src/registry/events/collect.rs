@@ -65,7 +65,7 @@ pub(super) fn are_enabled(book: &DirectorySnapshot) -> bool {
 impl Registry {
     /// Queues and delivers the events of webhooks, for as long as the node runs.
     pub async fn follow_webhooks(&self) {
-        self.own_url_is_known().await;
+        let _ = self.events.url.subscribe().wait_for(Option::is_some).await.is_ok();
         self.follow_webhooks_by(Arc::clone(&self.clock)).await;
     }
 
@@ -125,7 +125,7 @@ impl Registry {
     /// Returns the sequence number of a webhook's latest record if that is recent, and else of the last record.
     async fn place_of_webhook(&self, (scope, id): (ScopeId, u32)) -> Result<u64, MetaError> {
         const STEP: u64 = 128;
-        let (last, key) = (self.last_place().await?, RecordKey::named(&id.to_string()));
+        let (last, key) = (self.store.meta().last_cursor().await?, RecordKey::named(&id.to_string()));
         for back in (1..=LOOK_BACK.min(last).div_ceil(STEP)).map(|step| step * STEP) {
             let records = self.records_after(last.saturating_sub(back), STEP as usize).await?;
             let found = records.iter().rev().find(|(_, held)| {
@@ -146,7 +146,7 @@ impl Collector<'_> {
         let (registry, mut queues) = (self.registry, Vec::new());
         self.saved.0 = registry.event_state(CURSOR).await?;
         // A restored back-up may have a shorter audit log than the cursor knows.
-        let last = registry.upkeep.audit().last();
+        let last = registry.audit.log().last();
         self.cursor = self.saved.0.map(|cursor| EventCursor { audit: cursor.audit.min(last), ..cursor });
         for (_, bytes) in registry.store.meta().locals(HEADS.into()).await? {
             let Ok(head) = serde_json::from_slice(&bytes) else { continue };
@@ -263,7 +263,7 @@ impl Collector<'_> {
             }
         }
         let Some(records) = queues.iter().map(|queue| queue.head().since.0).min() else { return Ok(()) };
-        let audit = registry.upkeep.audit().last().saturating_sub(LOOK_BACK);
+        let audit = registry.audit.log().last().saturating_sub(LOOK_BACK);
         let cursor = self.cursor.unwrap_or(EventCursor { records, audit });
         let heads = queues.iter().map(|queue| row(queue.head_key(), &queue.head()));
         registry.store.meta().put_locals(heads.chain([row(CURSOR, &cursor)]).collect()).await?;

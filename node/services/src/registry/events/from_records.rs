@@ -47,22 +47,7 @@ pub(super) fn tagged_in(records: &[(u64, StoredRecord)]) -> BTreeSet<(Repository
 }
 
 impl Registry {
-    /// The details of a completed scan, as Harbor summarises a report.
-    pub(in crate::registry) fn scan_details(verdict: &ScanVerdict) -> serde_json::Value {
-        let word = |severity: Severity| severity.as_str()[..1].to_uppercase() + &severity.as_str()[1..];
-        let counts = verdict.counts();
-        let (total, fixable) = counts
-            .values()
-            .fold((0_u64, 0_u64), |sum, (all, with_fix)| (sum.0 + u64::from(*all), sum.1 + u64::from(*with_fix)));
-        let worst = verdict.severity().map_or_else(|| "None".to_owned(), word);
-        let each: serde_json::Map<_, _> = counts.iter().map(|(of, (all, _))| (word(*of), json!(all))).collect();
-        json!({
-            "message": format!("findings: {total}, with a fix: {fixable}, highest severity: {worst}"),
-            "severity": worst,
-            "summary": { "total": total, "fixable": fixable, "summary": each },
-            "scanner": { "name": verdict.scanner, "version": verdict.scanner_version },
-        })
-    }
+    
 
     /// Converts the record at this sequence number to an event. `tagged` comes from [`tagged_in`] for the records
     /// around it.

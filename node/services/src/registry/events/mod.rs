@@ -5,6 +5,8 @@
 //! both behind one cursor, and serves the API. One task (`collect`) copies events into a durable `queue` for each webhook,
 //! and one task for each queue delivers them (`send`, `payload`). `deliveries` shows the queues.
 
+use ground::egress::block::AddressBlock;
+pub mod noted;
 mod collect;
 mod deliveries;
 mod from_audit;
@@ -61,12 +63,14 @@ pub(super) struct EventsState {
     deliveries: WorkSlots,
     /// The host in events, if the configuration names none.
     guessed_host: OnceLock<String>,
+    /// The URL that clients use, once the node listens.
+    url: tokio::sync::watch::Sender<Option<String>>,
 }
 
 impl Default for EventsState {
     fn default() -> Self {
         let (tests, deliveries) = (WorkSlots::new(TESTS), WorkSlots::new(DELIVERIES));
-        Self { queues: Mutex::default(), tests, deliveries, guessed_host: OnceLock::new() }
+        Self { queues: Mutex::default(), tests, deliveries, guessed_host: OnceLock::new(), url: Default::default() }
     }
 }
 
@@ -90,3 +94,9 @@ type LocalRow = (String, Option<Vec<u8>>);
 fn row(name: impl Into<String>, value: &impl serde::Serialize) -> LocalRow {
     (name.into(), serde_json::to_vec(value).ok())
 }
+
+/// Parses comma-separated addresses and networks.
+pub(super) fn networks(text: &str) -> Option<Vec<AddressBlock>> {
+    text.split(',').map(str::trim).filter(|word| !word.is_empty()).map(|word| word.parse().ok()).collect()
+}
+

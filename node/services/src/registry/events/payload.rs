@@ -27,9 +27,17 @@ struct Surroundings {
 }
 
 impl Registry {
-    /// Records that the host in events is only the machine's name or address.
-    pub fn note_guessed_host(&self, host: &str) {
-        self.events.guessed_host.get_or_init(|| host.to_owned());
+    /// Sets the URL that clients use. `guessed_host`: its host, if that is only the machine's name or address.
+    pub fn listens_at(&self, url: String, guessed_host: Option<String>) {
+        if let Some(host) = guessed_host {
+            self.events.guessed_host.get_or_init(|| host);
+        }
+        self.events.url.send_replace(Some(url));
+    }
+
+    /// The URL that clients use, once the node listens.
+    pub(super) fn own_url(&self) -> Option<String> {
+        self.events.url.borrow().clone()
     }
 
     /// A warning if a webhook's events may name a host that clients do not use. The `Host` of a push is no remedy: a

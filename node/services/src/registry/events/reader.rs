@@ -97,7 +97,7 @@ impl Registry {
         const READ: Permission = Permission::new(Resource::Log, Verb::List);
         let mut cursor = match query.since.as_str() {
             "start" => EventCursor::default(),
-            "now" => EventCursor { records: self.last_place().await?, audit: self.upkeep.audit().last() },
+            "now" => EventCursor { records: self.store.meta().last_cursor().await?, audit: self.audit.log().last() },
             sealed => self.open_cursor(sealed).ok_or(EventError::Cursor)?,
         };
         let mut page = RegistryEventPage { more: true, ..RegistryEventPage::default() };
@@ -127,7 +127,7 @@ impl Registry {
     /// A mark that changes when there may be new events.
     #[must_use]
     pub fn event_mark(&self) -> (u64, u64) {
-        (*self.store.meta().commits().borrow(), self.upkeep.audit().last())
+        (*self.store.meta().commits().borrow(), self.audit.log().last())
     }
 
     /// Seals a cursor. Plain positions would reveal the activity of other projects, and another site would accept them.
@@ -214,7 +214,7 @@ impl Registry {
 
     /// An audit log that can't be read holds back its own events only.
     async fn audit_page(&self, after: u64) -> SourcePage {
-        let entries = self.upkeep.audit().after(after, PAGE).await.unwrap_or_else(|error| {
+        let entries = self.audit.log().after(after, PAGE).await.unwrap_or_else(|error| {
             tracing::debug!(%error, "events of the audit log can't be read now");
             Vec::new()
         });

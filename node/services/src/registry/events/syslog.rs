@@ -102,7 +102,7 @@ impl Registry {
 
     /// Forwards the audit log while a server is set, for as long as the node runs.
     pub async fn forward_audit(&self) {
-        let (audit, meta) = (self.upkeep.audit(), self.store.meta());
+        let (audit, meta) = (self.audit.log(), self.store.meta());
         let mut stored = self.event_state::<u64>(CURSOR).await.ok().flatten();
         let (mut confirmed, mut pause) = (stored.unwrap_or(u64::MAX).min(audit.last()), PAUSES.0);
         let mut connection = None;
@@ -146,7 +146,7 @@ impl Registry {
         };
         let (host, confirmed) = (self.syslog_host(), position);
         for _ in 0..PAGES {
-            let entries = self.upkeep.audit().after(position, PAGE).await.unwrap_or_else(|error| {
+            let entries = self.audit.log().after(position, PAGE).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "the audit log can't be read for forwarding; this is tried again");
                 Vec::new()
             });

@@ -1,5 +1,6 @@
 //! The state of an artifact's scan and SBOM, as lists of artifacts show it. An index merges its images.
 
+use crate::registry::describe::MADE_BY;
 use std::collections::{BTreeMap, HashSet};
 
 use protocol::record::ScopeId;
@@ -21,8 +22,7 @@ use crate::registry::{Artifact, InternalFault, Registry, ShelfError};
 
 /// The most images examined for one response. Further artifacts are shown as not scanned.
 const MAX_IMAGES: usize = 4096;
-/// The annotation of an SBOM that a site made.
-pub(super) const MADE_BY: &str = "dev.portolan.scanner";
+
 /// The annotation by which an index of buildx marks a child as an attestation.
 const REFERENCE_TYPE: &str = "vnd.docker.reference.type";
 /// Harbor's status for an artifact without a report.

@@ -1,5 +1,6 @@
 //! The vulnerability report and the SBOM of one artifact.
 
+use crate::registry::artifacts::HARBOR_SBOM;
 use std::collections::HashMap;
 
 use bytes::Bytes;
@@ -21,8 +22,7 @@ use crate::registry::{InternalFault, Registry, ShelfError};
 const MAX_REPORTS: usize = 16;
 /// The most findings in one response.
 const MAX_FINDINGS: usize = 20_000;
-/// The artifact type of an SBOM that Harbor made.
-const HARBOR_SBOM: &str = "application/vnd.goharbor.harbor.sbom.v1";
+
 
 /// The digest and size of the document, if a manifest is an SBOM.
 fn sbom_layer(manifest: &Manifest) -> Option<(Digest, u64)> {
@@ -96,25 +96,7 @@ impl Registry {
         Ok(Some(report))
     }
 
-    /// The rows of referrers that are shown as accessories. An SBOM that a scan made gets the type of Harbor's own.
-    pub(in crate::registry) async fn accessory_views(
-        &self,
-        name: &RepositoryName,
-        referrers: &[Digest],
-    ) -> Result<Vec<ArtifactView>, ShelfError> {
-        let mut views = self.views(name, referrers).await?;
-        for view in &mut views {
-            if view.artifact_type.as_ref().is_some_and(|kind| SBOM_TYPES.contains(&kind.as_str()))
-                && self
-                    .manifest_here(name, &view.digest)
-                    .await?
-                    .is_some_and(|it| it.annotations().contains_key(MADE_BY))
-            {
-                view.artifact_type = HARBOR_SBOM.parse().ok();
-            }
-        }
-        Ok(views)
-    }
+    
 
     /// The document of an SBOM, named by its own manifest or by its image; `None` if there is none that can be shown.
     ///

@@ -138,6 +138,7 @@ impl GovernedResource for ExceptionKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
+    type Service = Registry;
     type Item = GateException;
     type Create = ExceptionReq;
     type Update = ExceptionReq;

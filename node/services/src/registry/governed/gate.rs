@@ -197,6 +197,7 @@ impl GovernedResource for GateKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
+    type Service = Registry;
     type Item = PullGate;
     type Create = GateReq;
     type Update = GateReq;
@@ -252,7 +253,7 @@ impl GovernedResource for GateKind {
         let all = PullGate::all(context.book, context.scope);
         let others = all.iter().filter(|gate| old.is_none_or(|old| old.id != gate.id));
         super::check_wildcards("gates", 1024, others.chain([new]).flat_map(|gate| &gate.repositories))?;
-        let mesh = &context.registry.mesh;
+        let mesh = context.site;
         let mut added = new.scanned_at.iter().filter(|site| old.is_none_or(|old| !old.scanned_at.contains(*site)));
         if let Some(site) = added.find(|site| **site != mesh.name() && mesh.node_let_in(site).is_none()) {
             return Err(invalid(format!("scanned_at: no site is called {site:?}: see `portolan mesh sites`")));

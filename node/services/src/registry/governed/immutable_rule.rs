@@ -103,6 +103,7 @@ impl GovernedResource for ImmutableRuleKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
+    type Service = Registry;
     type Item = ImmutableRule;
     type Create = ImmutableRuleReq;
     type Update = ImmutableRuleReq;

@@ -59,6 +59,7 @@ impl GovernedResource for LabelKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
+    type Service = Registry;
     type Item = Label;
     type Create = LabelReq;
     type Update = LabelReq;

@@ -126,6 +126,7 @@ impl GovernedResource for LdapDirectoryKind {
     });
     const WRITES_UNCHANGED: bool = false;
 
+    type Service = Registry;
     type Item = LdapDirectory;
     type Create = LdapDirectoryReq;
     type Update = LdapDirectoryReq;

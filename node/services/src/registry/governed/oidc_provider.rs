@@ -114,6 +114,7 @@ impl GovernedResource for OidcProviderKind {
     const SECRET: Option<SecretRules<Self>> = Some(Self::SECRET_RULES);
     const WRITES_UNCHANGED: bool = false;
 
+    type Service = Registry;
     type Item = OidcProvider;
     type Create = OidcProviderReq;
     type Update = OidcProviderReq;
@@ -143,7 +144,7 @@ impl GovernedResource for OidcProviderKind {
 
     fn check(context: &ItemContext<'_>, old: Option<&OidcProvider>, new: &OidcProvider) -> Result<(), DirectoryError> {
         // Unlike other secrets, a provider's is of use only at an authority.
-        if !context.registry.directory.may_govern() {
+        if !context.may_govern {
             return Err(DirectoryError::NotHere);
         }
         Self::check_issuer_stays(context.book, old, new)

@@ -207,14 +207,14 @@ impl Registry {
 
     /// The items in the scope of the permit.
     pub async fn items<K: GovernedResource>(
-        &self,
+        &self, service: &K::Service,
         permit: &GovernedPermit,
         filters: &ListFilters<'_>,
     ) -> Result<Vec<K::Item>, DirectoryError> {
         const { assert!(K::SPEC.record.0 == K::Item::KIND.0, "a kind's spec names another record than its item") };
         let scope = self.scope_for::<K>(permit, Verb::List)?;
         let mut items = self.directory.read(|book| K::Item::all(book, scope));
-        K::select(self, &mut items, filters).await?;
+        K::select(service, &mut items, filters).await?;
         Ok(items)
     }
 
@@ -230,7 +230,7 @@ impl Registry {
     /// Updates the item with this id, or creates one. Returns its id. A request that sets or removes the secret is never
     /// forwarded to an authority, because each site keeps its own secret.
     pub async fn save_item<K: GovernedResource>(
-        &self,
+        &self, service: &K::Service,
         permit: &GovernedPermit,
         id: Option<u32>,
         mut change: K::Change,
@@ -240,7 +240,7 @@ impl Registry {
         id.map_or(Ok(()), refuse_built_in::<K>)?;
         // An unknown id is refused only in the transaction: a site that forwards changes may not have the item yet.
         let seen = self.directory.read(|book| K::Item::get(book, scope, id?));
-        K::before_save(self, seen.as_ref(), &mut change).await;
+        K::before_save(service, seen.as_ref(), &mut change).await;
         let stored = match &seen {
             Some(seen) => secret_of::<K>(&self.store, seen).await.map_err(DirectoryError::from)?,
             None => None,
@@ -257,7 +257,7 @@ impl Registry {
             check_among_others::<K>(draft.book, scope, old, &new)?;
             let (is_administrator, reaches_all) = (permit.is_administrator(draft.book), permit.reaches_all(draft.book));
             K::check(
-                &ItemContext { book: draft.book, scope, is_administrator, reaches_all, registry: self, now: draft.now },
+                &ItemContext { book: draft.book, scope, is_administrator, reaches_all, site: &self.mesh, may_govern: self.directory.may_govern(), now: draft.now },
                 old,
                 &new,
             )?;
@@ -286,7 +286,7 @@ impl Registry {
         } else {
             self.directory.change(&act, decide).await?
         };
-        K::after_change(self, id);
+        K::after_change(service, id);
         Ok(id)
     }
 
@@ -301,7 +301,7 @@ impl Registry {
         let (book, now) = (draft.book, draft.now);
         check_among_others::<K>(book, scope, old, &new)?;
         K::check(
-            &ItemContext { book, scope, is_administrator: false, reaches_all: false, registry: self, now },
+            &ItemContext { book, scope, is_administrator: false, reaches_all: false, site: &self.mesh, may_govern: self.directory.may_govern(), now },
             old,
             &new,
         )?;
@@ -323,7 +323,7 @@ impl Registry {
             K::apply(change, &mut new)?;
             check_among_others::<K>(book, scope, old.as_ref(), &new)?;
             let context =
-                ItemContext { book, scope, is_administrator: true, reaches_all: true, registry: self, now: self.now() };
+                ItemContext { book, scope, is_administrator: true, reaches_all: true, site: &self.mesh, may_govern: self.directory.may_govern(), now: self.now() };
             K::check(&context, old.as_ref(), &new).map(|()| new)
         })
     }
@@ -360,7 +360,7 @@ impl Registry {
 
     /// Deletes an item and its secret, and returns the item. The id is never used again.
     pub async fn delete_item<K: GovernedResource>(
-        &self,
+        &self, service: &K::Service,
         permit: &GovernedPermit,
         id: u32,
         request: &Arc<str>,
@@ -368,7 +368,7 @@ impl Registry {
         let scope = self.scope_for::<K>(permit, Verb::Delete)?;
         refuse_built_in::<K>(id)?;
         if let Some(item) = self.directory.read(|book| K::Item::get(book, scope, id)) {
-            K::before_delete(self, permit, &item, request).await?;
+            K::before_delete(service, permit, &item, request).await?;
         }
         let decide = |draft: &mut DirectoryDraft<'_>| {
             permit.recheck(draft.book)?;
@@ -385,7 +385,7 @@ impl Registry {
             Ok(item)
         };
         let item = self.directory.change(&self.act(permit.actor(), request), decide).await?;
-        K::after_change(self, id);
+        K::after_change(service, id);
         Ok(item)
     }
 }

@@ -174,6 +174,7 @@ impl GovernedResource for PolicyKind {
     const WRITES_UNCHANGED: bool = false;
     const ADMINISTRATORS_ONLY: Option<&'static str> = Some("it spends the disks and lines of other sites");
 
+    type Service = Registry;
     type Item = PlacementPolicy;
     type Create = PolicyReq;
     type Update = PolicyReq;

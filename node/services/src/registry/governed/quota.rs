@@ -60,6 +60,7 @@ impl GovernedResource for QuotaKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
+    type Service = Registry;
     type Item = ProjectQuota;
     type Create = QuotaUpdateReq;
     type Update = QuotaUpdateReq;

@@ -1,6 +1,8 @@
 //! Replication rules, which select the content copied to or from an upstream. Harbor's API calls them replication
 //! policies. They are run by `registry/outside`.
 
+use crate::registry::outside::selection::excluding_labels;
+use crate::registry::outside::selection::rule_that_needs;
 use std::collections::BTreeSet;
 
 use protocol::Timestamp;
@@ -110,31 +112,14 @@ const FIELDS: &[FieldSpec] = &[
     .flag("runs-at"),
 ];
 
-/// The labels of this registry by which a rule keeps images from being sent.
-fn excluding_labels(rule: &ReplicationRule) -> BTreeSet<String> {
-    let selection = RuleSelection::of(rule).ok().filter(|_| !rule.pulls);
-    selection.iter().flat_map(RuleSelection::excluding_labels).cloned().collect()
-}
+
 
 fn has_label(book: &DirectorySnapshot, name: &str) -> bool {
     let mut scopes = book.items().projects_with(RecordKind::LABEL).map(Some).chain([None]);
     scopes.any(|scope| Label::all(book, scope).iter().any(|label| label.name == name))
 }
 
-/// Returns the reason a label can't lose its name now: a rule would then send the images that it excludes.
-pub(super) fn rule_that_needs(book: &DirectorySnapshot, scope: Option<ScopeId>, label: &Label) -> Option<String> {
-    let project = scope.and_then(|scope| book.project_of(&scope));
-    let needs = |rule: &ReplicationRule| {
-        excluding_labels(rule).contains(&label.name)
-            && project.is_none_or(|it| RuleSelection::of(rule).is_ok_and(|rule| rule.may_take_from(it.name.as_str())))
-    };
-    ReplicationRule::all(book, None).iter().any(needs).then(|| {
-        format!(
-            "a replication rule leaves out images with the label {}: an administrator has to change it first",
-            label.name
-        )
-    })
-}
+
 
 impl GovernedResource for ReplicationRuleKind {
     const SPEC: &'static KindSpec = &KindSpec {
@@ -176,6 +161,7 @@ impl GovernedResource for ReplicationRuleKind {
     const SECRET: Option<SecretRules<Self>> = None;
     const REACHES_ALL_PROJECTS: bool = true;
 
+    type Service = Registry;
     type Item = ReplicationRule;
     type Create = ReplicationPolicyReq;
     type Update = ReplicationPolicyReq;
@@ -233,7 +219,7 @@ impl GovernedResource for ReplicationRuleKind {
                 return Err(invalid("no date matches these cron fields"));
             }
         }
-        let mesh = &context.registry.mesh;
+        let mesh = context.site;
         let holds_all = || mesh.key_of(&rule.site).is_some_and(|key| mesh.records().present().holds_all(&key));
         if old.is_none_or(|old| old.site != rule.site) && rule.site != mesh.name() && !holds_all() {
             return Err(invalid(format!("{:?} is no site that holds all projects, so it can't run rules", rule.site)));

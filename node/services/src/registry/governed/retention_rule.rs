@@ -207,6 +207,7 @@ impl GovernedResource for RetentionRuleKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
+    type Service = Registry;
     type Item = RetentionRule;
     type Create = RetentionRuleReq;
     type Update = RetentionRuleReq;

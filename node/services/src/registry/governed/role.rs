@@ -58,6 +58,7 @@ impl GovernedResource for RoleKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
+    type Service = Registry;
     type Item = NamedRole;
     type Create = RoleReq;
     type Update = RoleReq;

@@ -126,6 +126,7 @@ impl GovernedResource for ScannerKind {
     const WRITES_UNCHANGED: bool = false;
     const ANSWERS_DELETE: bool = true;
 
+    type Service = Registry;
     type Item = ScannerAdapter;
     type Create = ScannerRegistrationReq;
     type Update = ScannerRegistrationReq;

@@ -132,6 +132,7 @@ impl GovernedResource for TrustEntryKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
+    type Service = Registry;
     type Item = TrustEntry;
     type Create = TrustEntryReq;
     type Update = TrustEntryReq;

@@ -113,6 +113,7 @@ impl GovernedResource for UpstreamKind {
     });
     const WRITES_UNCHANGED: bool = false;
 
+    type Service = Registry;
     type Item = Upstream;
     type Create = RegistryReq;
     type Update = RegistryUpdate;

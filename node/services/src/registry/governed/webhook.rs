@@ -123,6 +123,7 @@ impl GovernedResource for WebhookKind {
     });
     const WRITES_UNCHANGED: bool = false;
 
+    type Service = Registry;
     type Item = Webhook;
     type Create = WebhookPolicyReq;
     type Update = WebhookPolicyReq;
@@ -161,7 +162,7 @@ impl GovernedResource for WebhookKind {
         if ["", EACH_SITE].contains(&new.site.as_str()) || old.is_some_and(|old| old.site == new.site) {
             return Ok(());
         }
-        let mesh = &context.registry.mesh;
+        let mesh = context.site;
         let holders = context.scope.map(|scope| mesh.records().present().holders(&scope)).unwrap_or_default();
         if mesh.node_let_in(&new.site).is_some_and(|node| holders.contains(&node)) {
             return Ok(());

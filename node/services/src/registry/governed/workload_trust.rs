@@ -74,6 +74,7 @@ impl GovernedResource for WorkloadTrustKind {
     const SECRET: Option<SecretRules<Self>> = None;
     const WRITES_UNCHANGED: bool = false;
 
+    type Service = Registry;
     type Item = WorkloadTrust;
     type Create = WorkloadTrustReq;
     type Update = WorkloadTrustReq;

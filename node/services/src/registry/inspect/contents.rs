@@ -54,22 +54,9 @@ fn may_be_json(blob: &Descriptor, most: u64) -> bool {
 }
 
 impl Registry {
-    pub(in crate::registry) fn place_for_look(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
-        let mut place = self.proxied_for(permit)?;
-        place.is_look = true;
-        Some(place)
-    }
+    
 
-    /// The manifest that a pull would get.
-    pub async fn manifest_to_inspect(
-        &self,
-        permit: &Permit<PullRight>,
-        reference: &Reference,
-    ) -> Result<StoredManifest, ManifestError> {
-        let served = self.read_manifest_in(permit, self.place_for_look(permit), reference, false).await?;
-        let MirroredManifest::Here(stored) = served.found else { return Err(ManifestError::Unknown) };
-        Ok(stored)
-    }
+    
 
     /// Parses that manifest. A large one waits for its turn, so the caller must have counted its memory.
     pub async fn inspect(
@@ -135,23 +122,9 @@ impl Registry {
         Ok(text.filter(|text| serde_json::from_str::<IgnoredAny>(text).is_ok()))
     }
 
-    /// The names under which the content of a repository may be stored.
-    pub(in crate::registry) fn names_of(&self, name: &RepositoryName) -> Vec<RepositoryName> {
-        self.mirror.place(name).map_or_else(|| vec![name.clone()], |place| place.repositories().cloned().collect())
-    }
+    
 
-    pub(in crate::registry) async fn is_stored(
-        &self,
-        names: &[RepositoryName],
-        blob: &Digest,
-    ) -> Result<bool, InternalFault> {
-        for name in names {
-            if self.store.meta().blob(name, blob).await?.is_some_and(|row| row.quarantined.is_none()) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
+    
 
     /// Describes an image from local data only. With `alone`, no other project counts for shared layers.
     pub async fn contents(
@@ -266,3 +239,11 @@ impl Registry {
         Ok(found)
     }
 }
+
+impl Registry {
+    /// The manifest that a pull would get.
+    pub async fn manifest_to_inspect(&self, permit: &Permit<PullRight>, reference: &Reference) -> Result<StoredManifest, ManifestError> {
+        self.manifest_for_look(permit, reference).await
+    }
+}
+

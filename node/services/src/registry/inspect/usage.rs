@@ -44,7 +44,7 @@ impl Registry {
             breathe().await;
         }
         projects.sort_by_key(|project| Reverse(project.stored));
-        let room = self.upkeep.parts.room.clone();
+        let room = self.room.clone();
         let measure = move || Ok((room.footprint()?, room.status()?));
         let measured = self.scope.run_blocking("measure the data directory", measure).await?;
         let (Footprint { metadata, snapshots, uploads, audit, trash }, disk) =

@@ -27,17 +27,17 @@ const SIZE_PURGE_PAUSE: Duration = Duration::from_secs(3600);
 pub(super) struct AuditPurgeJob(PurgeParameters);
 
 impl JobKind for AuditPurgeJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = PurgeReport;
     type Error = AuditError;
 
     const RULES: JobRules =
-        JobRules { queue: 8, keep: 100, ..JobRules::new(KIND, "Remove old entries of the audit log") };
+        JobRules { queue: 8, keep: 100, while_read_only: true, ..JobRules::new(KIND, "Remove old entries of the audit log") };
 
     async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<PurgeReport, AuditError> {
         job.log(self.describe());
         let (mut rules, handle) = (self.0.rules(job.created()), job.clone());
-        let audit = registry.upkeep.audit();
+        let audit = registry.audit.log();
         let read_up_to = registry.audit_read_up_to().await?;
         let unread = read_up_to.map_or(0, |position| audit.last().saturating_sub(position));
         if unread > 0 && audit.purge_to_fit(MAX_LOG_BYTES).await?.is_some() {
@@ -70,11 +70,11 @@ impl JobKind for AuditPurgeJob {
     }
 
     async fn needed(registry: &Registry) -> Option<Self> {
-        let jobs = registry.upkeep.jobs();
+        let jobs = registry.jobs;
         if !may_purge_for_size(jobs.stored_schedule(KIND).is_some(), &jobs.list(Some(KIND)).ok()?, registry.now()) {
             return None;
         }
-        let purge = registry.upkeep.audit().purge_to_fit(MAX_LOG_BYTES).await;
+        let purge = registry.audit.log().purge_to_fit(MAX_LOG_BYTES).await;
         let purge = purge.inspect_err(|error| tracing::error!(%error, "the audit log can't be measured")).ok()??;
         tracing::warn!(
             hours = purge.audit_retention_hour,
@@ -114,31 +114,31 @@ impl Registry {
     ) -> Result<JobInfo, JobError> {
         let job =
             JobRequest { kind: KIND.into(), parameters: parameters_of(&AuditPurgeJob(parameters)), external: false };
-        self.upkeep.jobs().start(self, job, self.act(permit.actor(), request)).await
+        self.jobs.start(job, self.act(permit.actor(), request)).await
     }
 
     /// The purges, the newest first.
     #[must_use]
     pub fn purges(&self, _permit: &SystemPermit) -> Vec<JobInfo> {
-        self.upkeep.jobs().list(Some(KIND)).unwrap_or_default()
+        self.jobs.list(Some(KIND)).unwrap_or_default()
     }
 
     /// One purge and its log.
     #[must_use]
     pub fn purge(&self, _permit: &SystemPermit, number: u64) -> Option<(JobInfo, JobLog)> {
-        let (jobs, id) = (self.upkeep.jobs(), AuditPurgeJob::RULES.id(number));
+        let (jobs, id) = (self.jobs, AuditPurgeJob::RULES.id(number));
         jobs.get(&id).ok().zip(jobs.log(&id).ok())
     }
 
     /// Stops a purge that has not begun to remove entries. Returns whether the purge exists.
     pub async fn stop_purge(&self, permit: &SystemPermit, number: u64) -> bool {
-        self.upkeep.jobs().stop(&AuditPurgeJob::RULES.id(number), &permit.actor().name).await.is_ok()
+        self.jobs.stop(&AuditPurgeJob::RULES.id(number), &permit.actor().name).await.is_ok()
     }
 
     /// The schedule of purges and its next time. `None`: there is none, or it is off.
     #[must_use]
     pub fn purge_schedule(&self, _permit: &SystemPermit) -> Option<(StoredSchedule, Option<Timestamp>)> {
-        let jobs = self.upkeep.jobs();
+        let jobs = self.jobs;
         let schedule = jobs.stored_schedule(KIND).filter(|schedule| schedule.when != JobTiming::Off)?;
         Some((schedule, jobs.schedule(KIND).ok()?.next_run.map(Timestamp)))
     }
@@ -152,7 +152,7 @@ impl Registry {
         parameters: Option<PurgeParameters>,
         request: &Arc<str>,
     ) -> Result<(), JobError> {
-        let jobs = self.upkeep.jobs();
+        let jobs = self.jobs;
         let shown = || {
             let (kind, cron) =
                 jobs.stored_schedule(KIND).map_or_else(|| ("None".into(), String::new()), |set| set.as_harbor());

@@ -20,7 +20,7 @@ pub(super) struct DeleteUntaggedJob {
 }
 
 impl JobKind for DeleteUntaggedJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = u64;
     type Error = InternalFault;
 
@@ -77,7 +77,7 @@ pub(super) async fn delete(
     age: Period,
     project: Option<ProjectName>,
 ) -> Result<u64, InternalFault> {
-    if let Some(name) = project.as_ref().filter(|name| registry.project_of_job(job, name).is_none()) {
+    if let Some(name) = project.as_ref().filter(|name| registry.jobs.project_of(job, &registry.directory, name).is_none()) {
         tracing::warn!(project = %name, "a job names a project that is gone: no untagged manifests are deleted");
         // Accounts that only collect garbage read this log, so it does not name the project.
         job.log("the job's project is gone, or newer than its schedule: no untagged manifests are deleted");

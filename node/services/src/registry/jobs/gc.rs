@@ -54,7 +54,7 @@ pub(super) fn kept_for_now(waiting: &LeasedGarbage, held: &HoldTotals) -> Option
 }
 
 impl JobKind for GcJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = GcReport;
     type Error = InternalFault;
 
@@ -63,7 +63,7 @@ impl JobKind for GcJob {
         attempts: 1,
         storage: JobStorage::AtStartIfRequested,
         runs_unstored: true,
-        ..JobRules::new("gc", "Free the blobs that nothing needs")
+        while_read_only: true, ..JobRules::new("gc", "Free the blobs that nothing needs")
     };
 
     async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<GcReport, InternalFault> {
@@ -97,9 +97,7 @@ impl JobKind for GcJob {
             job.log(kept);
         }
         registry.drop_ownerless_searches().await?;
-        if let Some(metrics) = registry.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
-            metrics.garbage_collected(freed, freed_bytes);
-        }
+        registry.metrics.garbage_collected(freed, freed_bytes);
         Ok(GcReport { untagged, ..report })
     }
 
@@ -160,7 +158,7 @@ impl Registry {
         let project = untagged.and_then(|untagged| untagged.project);
         let job = GcJob { now: haste == GcMode::Now, untagged_after, project, ..GcJob::default() };
         UpkeepOrder::Run(GcJob::RULES.name, &parameters_of(&job)).check(permit)?;
-        self.jobs(permit).run(self, job, act).await
+        self.jobs.run(self, job, act).await
     }
 
     async fn count_garbage(

@@ -34,7 +34,7 @@ pub struct GcOptions {
 impl Registry {
     /// The parameters for a client's options. The age and the project of the schedule stay, because Harbor can't name them.
     fn gc_parameters(&self, GcOptions { delete_untagged, dry_run, workers }: GcOptions) -> JobParameters {
-        let scheduled = self.upkeep.jobs().schedule(KIND).map(|schedule| schedule.parameters).unwrap_or_default();
+        let scheduled = self.jobs.schedule(KIND).map(|schedule| schedule.parameters).unwrap_or_default();
         let scheduled: GcJob = serde_json::from_value(Value::Object(scheduled)).unwrap_or_default();
         parameters_of(&GcJob {
             now: false,
@@ -53,7 +53,7 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<JobInfo, JobError> {
         let job = JobRequest { kind: KIND.into(), parameters: self.gc_parameters(options), external: false };
-        let job = self.upkeep.jobs().start(self, job, self.act(permit.actor(), request)).await?;
+        let job = self.jobs.start(job, self.act(permit.actor(), request)).await?;
         self.note_job(permit.actor(), request, &job, json!({ "action": "run", "parameters": job.parameters }));
         Ok(job)
     }
@@ -66,7 +66,7 @@ impl Registry {
     /// The garbage collections, the newest first.
     #[must_use]
     pub fn gc_runs(&self, _permit: &SystemPermit) -> Vec<JobInfo> {
-        self.upkeep.jobs().list(Some(KIND)).unwrap_or_default()
+        self.jobs.list(Some(KIND)).unwrap_or_default()
     }
 
     /// One garbage collection and its log.
@@ -74,22 +74,16 @@ impl Registry {
     /// # Errors
     /// [`JobError::Unknown`].
     pub fn gc_run(&self, _permit: &SystemPermit, number: u64) -> Result<(JobInfo, JobLog), JobError> {
-        let (jobs, id) = (self.upkeep.jobs(), GcJob::RULES.id(number));
+        let (jobs, id) = (self.jobs, GcJob::RULES.id(number));
         Ok((jobs.get(&id)?, jobs.log(&id)?))
     }
 
-    /// Asks a garbage collection to stop.
-    ///
-    /// # Errors
-    /// [`JobError::Unknown`].
-    pub async fn stop_gc(&self, permit: &SystemPermit, number: u64, request: &Arc<str>) -> Result<(), JobError> {
-        self.stop_job_as(permit.actor(), &GcJob::RULES.id(number), request).await.map(drop)
-    }
+    
 
     /// The schedule that is in force, and its next time. `None`: it is off.
     #[must_use]
     pub fn gc_schedule(&self, _permit: &SystemPermit) -> Option<(StoredSchedule, Option<Timestamp>)> {
-        self.upkeep.jobs().schedule_in_force(KIND).filter(|(schedule, _)| schedule.when != JobTiming::Off)
+        self.jobs.schedule_in_force(KIND).filter(|(schedule, _)| schedule.when != JobTiming::Off)
     }
 
     /// Sets the schedule. `label` is Harbor's type, such as `Daily`.
@@ -103,7 +97,7 @@ impl Registry {
         if when.never_matches(self.now()) {
             return Err(JobError::Invalid("no date matches these cron fields".into()));
         }
-        let jobs = self.upkeep.jobs();
+        let jobs = self.jobs;
         let parameters = (when != JobTiming::Off).then(|| self.gc_parameters(options));
         if let Some(parameters) = &parameters {
             UpkeepOrder::Schedule(KIND, parameters).check_actor(permit.actor())?;

@@ -14,7 +14,7 @@ pub(super) struct ImportJob {
 }
 
 impl JobKind for ImportJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = Value;
     type Error = String;
 

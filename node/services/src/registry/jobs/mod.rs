@@ -31,59 +31,21 @@ use crate::policy::AdminPermit;
 pub use gc_view::GcOptions;
 pub(super) use {direct::UpkeepOrder, gc::GcJob, prefetch::PREFETCH_LIMITS, scrub::ScrubJob};
 
-/// The kinds that the node starts by itself in read-only mode. `gc` then deletes no untagged manifests.
-const WHILE_READ_ONLY: &[&str] = &["audit-purge", "gc", "prefetch", "replicate", "scrub", "snapshot"];
 
-pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
-    vec![
-        JobKindEntry::of::<audit_purge::AuditPurgeJob>(),
-        JobKindEntry::of::<delete_untagged::DeleteUntaggedJob>(),
-        JobKindEntry::of::<GcJob>(),
-        JobKindEntry::of::<super::copies::HandOverJob>(),
-        JobKindEntry::of::<import::ImportJob>(),
-        JobKindEntry::of::<prefetch::PrefetchJob>(),
-        JobKindEntry::of::<super::prune::PruneJob>(),
-        JobKindEntry::of::<super::rebuild::RebuildJob>(),
-        JobKindEntry::of::<super::scanning::RematchJob>(),
-        JobKindEntry::of::<super::outside::ReplicationJob>(),
-        JobKindEntry::of::<super::bringing::ReplicateJob>(),
-        JobKindEntry::of::<super::retention::RetentionJob>(),
-        JobKindEntry::of::<super::scanning::ScanAllJob>(),
-        JobKindEntry::of::<ScrubJob>(),
-        JobKindEntry::of::<snapshot::SnapshotJob>(),
-    ]
-}
+
+
 
 impl Registry {
-    /// Loads the stored jobs and schedules and resumes unfinished jobs. Call it once, before the node serves requests.
-    pub async fn open_jobs(&self, config: &Config, metrics: Arc<Metrics>) -> Result<(), MetaError> {
-        let _ = self.upkeep.metrics.set(Arc::downgrade(&metrics));
-        self.open_scanning(config).await;
-        let earlier = self.migration.as_ref().and_then(|migration| migration.earlier_store());
-        let inherited = inherited::rows(self.store.meta(), earlier).await?;
-        self.upkeep.jobs().open(self, config, inherited).await
-    }
+    
 
-    /// Starts the jobs that are due. Call it about once a second.
-    pub async fn start_due_jobs(&self) {
-        self.upkeep.jobs().start_only(self.is_read_only().then_some(WHILE_READ_ONLY));
-        self.upkeep.jobs().tick(self).await;
-        self.start_due_replication().await;
-    }
+    
 
-    /// Returns the project that a job names. A project that took the name after the job or its schedule was set does
-    /// not count.
-    pub(super) fn project_of_job(&self, job: &JobHandle, name: &ProjectName) -> Option<Arc<ProjectEntry>> {
-        let info = job.info();
-        let schedule = self.upkeep.jobs().stored_schedule(&info.kind).filter(|_| info.trigger == JobTrigger::Schedule);
-        let given = schedule.map_or(job.created(), |schedule| schedule.updated);
-        self.directory.read(|book| book.project(name).filter(|project| project.settings.created <= given).cloned())
-    }
+    
 
     /// The jobs of this site. Their parameters and logs name private things, so they are for administrators only.
     #[must_use]
-    pub fn jobs(&self, _permit: &AdminPermit) -> &Arc<Jobs<Self>> {
-        self.upkeep.jobs()
+    pub fn jobs(&self, _permit: &AdminPermit) -> &Arc<Jobs> {
+        self.jobs
     }
 
     /// Starts a job.
@@ -97,10 +59,10 @@ impl Registry {
         UpkeepOrder::Run(&job.kind, &job.parameters).check(permit)?;
         if job.external {
             // The client does the work with its own requests, which are audited.
-            return jobs.start(self, job, act).await;
+            return jobs.start(job, act).await;
         }
-        jobs.check_names(self, &job.kind, &job.parameters)?;
-        let job = jobs.start(self, job, act).await?;
+        jobs.check_names(&job.kind, &job.parameters)?;
+        let job = jobs.start(job, act).await?;
         self.note_job(permit.actor(), request, &job, json!({ "action": "run", "parameters": job.parameters }));
         Ok(job)
     }
@@ -114,26 +76,23 @@ impl Registry {
     }
 
     async fn stop_job_as(&self, actor: &Actor, id: &str, request: &Arc<str>) -> Result<JobInfo, JobError> {
-        let job = self.upkeep.jobs().get(id)?;
+        let job = self.jobs.get(id)?;
         if !job.state.has_ended() && !job.stop_requested {
             self.note_job(actor, request, &job, json!({ "action": "stop" }));
         }
-        self.upkeep.jobs().stop(id, &actor.name).await
+        self.jobs.stop(id, &actor.name).await
     }
 
     /// Starts a new job with the parameters of one that failed or was stopped.
     pub async fn retry_job(&self, permit: &AdminPermit, id: &str, request: &Arc<str>) -> Result<JobInfo, JobError> {
         let earlier = self.jobs(permit).get(id)?;
         UpkeepOrder::Run(&earlier.kind, &earlier.parameters).check(permit)?;
-        let job = self.jobs(permit).retry(self, id, self.act(permit.actor(), request)).await?;
+        let job = self.jobs(permit).retry(id, self.act(permit.actor(), request)).await?;
         self.note_job(permit.actor(), request, &job, json!({ "action": "retry", "parameters": job.parameters }));
         Ok(job)
     }
 
-    fn note_job(&self, actor: &Actor, request: &Arc<str>, job: &JobInfo, details: Value) {
-        let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, format!("job/{}", job.id));
-        self.note(actor, request, AuditEvent { after: Some(details), ..event });
-    }
+    
 
     /// Sets the schedule of a kind, or with `None` returns to its default. The audit log gets the change.
     pub async fn schedule_job(
@@ -154,7 +113,7 @@ impl Registry {
                 if when != JobTiming::Off || wanted.parameters.is_some() {
                     let parameters = wanted.parameters.as_ref().unwrap_or(&before.parameters);
                     UpkeepOrder::Schedule(kind, parameters).check(permit)?;
-                    jobs.check_names(self, kind, parameters)?;
+                    jobs.check_names(kind, parameters)?;
                 }
                 jobs.set_schedule(kind, when, wanted.parameters, None).await?;
             }

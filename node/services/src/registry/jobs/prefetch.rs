@@ -1,5 +1,9 @@
 //! The job `prefetch`: fetches an image from an upstream or from other sites before anybody pulls it.
 
+use crate::registry::errors::ShelfError;
+use ground::workers::breathe;
+use std::collections::BTreeSet;
+use storage::error::InternalFault;
 use ground::workers::places::{Party, WorkLimits};
 use protocol::{Reference, RepositoryName};
 use serde::{Deserialize, Serialize};
@@ -37,7 +41,7 @@ impl PrefetchJob {
 }
 
 impl JobKind for PrefetchJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = Prefetched;
     type Error = PrefetchError;
 
@@ -45,7 +49,7 @@ impl JobKind for PrefetchJob {
         at_once: 32,
         queue: 512,
         cancel_safe: true,
-        ..JobRules::new("prefetch", "Fetch an image from an upstream or another site")
+        while_read_only: true, ..JobRules::new("prefetch", "Fetch an image from an upstream or another site")
     };
 
     async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<Prefetched, PrefetchError> {
@@ -92,13 +96,65 @@ impl Registry {
             Reference::Tag(tag) => format!("{repository}:{tag}"),
             Reference::Digest(digest) => format!("{repository}@{digest}"),
         };
-        let slot = self.upkeep.prefetches.take(party).await.map_err(|_| JobError::Busy(PrefetchJob::RULES.name))?;
+        let slot = self.prefetches.take(party).await.map_err(|_| JobError::Busy(PrefetchJob::RULES.name))?;
         let act = self.act(permit.actor(), &"prefetch".into());
-        match self.upkeep.jobs().run_in_slot(self, PrefetchJob { image }, act, Some(slot)).await {
+        match self.jobs.run_in_slot(self, PrefetchJob { image }, act, Some(slot)).await {
             Ok(fetched) => Ok(Some(fetched)),
             Err(JobWaitError::Failed(PrefetchError::NoImage)) => Ok(None),
             Err(JobWaitError::Failed(PrefetchError::Blob(error))) => Err(JobWaitError::Failed(error)),
             Err(JobWaitError::Job(error)) => Err(error.into()),
         }
+    }
+
+/// Prefetches all platforms of a pushed image, one blob at a time.
+    pub(super) async fn prefetch_from_sites(
+        &self,
+        repository: &RepositoryName,
+        reference: Reference,
+        job: &JobHandle,
+    ) -> Result<Option<Prefetched>, BlobError> {
+        self.check_region(repository)?;
+        let (meta, all) = (self.store.meta(), BTreeSet::new());
+        let listed = meta.artifact(repository, &reference).await.map_err(InternalFault::from)?;
+        let absent = meta.absent_manifest(repository, &reference).await.map_err(InternalFault::from)?;
+        let Some(digest) = listed.map(|view| view.digest).or(absent) else { return Ok(None) };
+        let (mut manifests, mut asked) = (vec![digest], BTreeSet::new());
+        let image = loop {
+            for digest in manifests {
+                if !self.fetch.manifest(repository, &digest).await? {
+                    return Err(FetchError::Absent.into());
+                }
+            }
+            let image = self.image_parts(repository, digest, &all).await.map_err(|error| {
+                if let ShelfError::Fault(fault) = error {
+                    return BlobError::from(fault);
+                }
+                FetchError::Unreachable(error.to_string()).into()
+            })?;
+            let missing = image.missing().filter(|part| part.is_manifest && !part.is_accessory);
+            manifests = missing.map(|part| part.digest).filter(|digest| asked.insert(*digest)).collect();
+            if manifests.is_empty() {
+                break image;
+            }
+        };
+        // Its signatures are here when the job ends.
+        let accessories = image.missing().filter(|part| part.is_manifest).map(|part| (repository.clone(), part.digest));
+        self.fetch.manifests_for_page(accessories.collect()).await?;
+        let mut fetched = Prefetched::default();
+        for part in image.parts.iter().filter(|part| !part.is_accessory) {
+            job.progress(fetched.blobs + fetched.here, None, "blobs");
+            breathe().await;
+            if part.is_manifest {
+                fetched.manifests += 1;
+            } else if self.blob_size(repository, &part.digest).await.map_err(InternalFault::from)?.is_some() {
+                fetched.here += 1;
+            } else {
+                let wanted = self.fetch.wanted(repository, &part.digest).await?.ok_or(BlobError::Unknown)?;
+                let follower = self.fetch.from_sites(wanted).await?;
+                fetched.bytes += follower.whole().await?.size;
+                fetched.blobs += 1;
+            }
+        }
+        Ok((fetched.manifests > 0).then_some(fetched))
     }
 }

@@ -24,19 +24,19 @@ const SCRUBBED: &str = "scrub.ended";
 pub(in crate::registry) struct ScrubJob {}
 
 impl JobKind for ScrubJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = ScrubReport;
     type Error = InternalFault;
 
     const RULES: JobRules =
-        JobRules { runs_unstored: true, ..JobRules::new("scrub", "Check every blob against its digest") };
+        JobRules { runs_unstored: true, while_read_only: true, ..JobRules::new("scrub", "Check every blob against its digest") };
 
     async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<ScrubReport, InternalFault> {
-        let Registry { store, clock, upkeep, .. } = registry;
+        let Registry { store, clock, metrics, scrub_rate, .. } = registry;
         let total = store.meta().counts().await?.blobs;
         // A scrub ends early when its scope stops, so it gets its own.
         let (scope, (progress, mut read)) = (TaskScope::new(), watch::channel(0));
-        let scrub = Scrub::new(Arc::clone(store), Arc::clone(clock), scope.clone(), upkeep.parts.scrub_rate);
+        let scrub = Scrub::new(Arc::clone(store), Arc::clone(clock), scope.clone(), *scrub_rate);
         let mut scrub = Box::pin(scrub.with_progress(progress).run());
         let report = loop {
             job.progress(*read.borrow_and_update(), Some(total), "blobs");
@@ -54,9 +54,7 @@ impl JobKind for ScrubJob {
         if still_damaged > 0 {
             job.log(format!("found damaged or missing earlier, and not yet replaced: {still_damaged}"));
         }
-        if let Some(metrics) = upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
-            metrics.scrubbed(blobs, bytes, quarantined);
-        }
+        metrics.scrubbed(blobs, bytes, quarantined);
         if complete && let Err(error) = store.meta().put_setting(SCRUBBED, clock.now().0.to_be_bytes().into()).await {
             job.log(format!("the next scrub may come early, because the time of this one was not stored: {error}"));
         }
@@ -73,6 +71,6 @@ impl JobKind for ScrubJob {
 impl Registry {
     /// Scrubs now and returns the findings.
     pub async fn scrub(&self, permit: &AdminPermit) -> Result<ScrubReport, JobWaitError<InternalFault>> {
-        self.jobs(permit).run(self, ScrubJob {}, self.act(permit.actor(), &"scrub".into())).await
+        self.jobs.run(self, ScrubJob {}, self.act(permit.actor(), &"scrub".into())).await
     }
 }

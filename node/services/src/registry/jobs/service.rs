@@ -1,5 +1,7 @@
 //! The jobs of all kinds as Harbor's job service shows them. It names no parameters and no logs, which can be private.
 
+use crate::jobs::kind::JobKind as _;
+use crate::registry::jobs::gc::GcJob;
 use std::sync::Arc;
 
 use protocol::Timestamp;
@@ -26,7 +28,7 @@ impl Registry {
     /// This site as a pool of workers.
     #[must_use]
     pub fn worker_pool(&self, _permit: &SystemPermit) -> WorkerPool {
-        let (jobs, site) = (self.upkeep.jobs(), self.mesh.name());
+        let (jobs, site) = (self.jobs, self.mesh.name());
         WorkerPool {
             pid: std::process::id(),
             worker_pool_id: site.clone(),
@@ -38,7 +40,7 @@ impl Registry {
     }
 
     fn jobs_in(&self, state: JobState, kind: Option<&str>) -> Vec<JobInfo> {
-        let mut jobs = self.upkeep.jobs().list(kind).unwrap_or_default();
+        let mut jobs = self.jobs.list(kind).unwrap_or_default();
         jobs.retain(|job| job.state == state);
         jobs
     }
@@ -59,7 +61,7 @@ impl Registry {
 
     /// The kinds whose work the node does itself.
     fn queued_kinds(&self) -> impl Iterator<Item = &'static str> {
-        self.upkeep.jobs().kinds().filter(|rules| !rules.external).map(|JobRules { name, .. }| name)
+        self.jobs.kinds().filter(|rules| !rules.external).map(|JobRules { name, .. }| name)
     }
 
     /// The queue of each kind.
@@ -72,7 +74,7 @@ impl Registry {
                 job_type: job_type(kind),
                 count: waiting.len() as u64,
                 latency: oldest.map_or(0, |created| self.now().since(created).as_secs()),
-                paused: self.upkeep.jobs().is_paused(kind),
+                paused: self.jobs.is_paused(kind),
             }
         };
         self.queued_kinds().map(queue).collect()
@@ -97,7 +99,7 @@ impl Registry {
         action: QueueAction,
         request: &Arc<str>,
     ) -> Result<(), JobError> {
-        let (jobs, queues) = (self.upkeep.jobs(), self.queues_named(name)?);
+        let (jobs, queues) = (self.jobs, self.queues_named(name)?);
         let resource = format!("job_queue/{}", if let [one] = queues[..] { one } else { "all" });
         match action {
             QueueAction::Pause | QueueAction::Resume => jobs.set_paused(queues, action == QueueAction::Pause).await?,
@@ -121,7 +123,7 @@ impl Registry {
     /// # Errors
     /// [`JobError::Unknown`].
     pub async fn stop_running(&self, permit: &SystemPermit, id: &str, request: &Arc<str>) -> Result<(), JobError> {
-        let meant = if id == "all" { self.jobs_in(JobState::Running, None) } else { vec![self.upkeep.jobs().get(id)?] };
+        let meant = if id == "all" { self.jobs_in(JobState::Running, None) } else { vec![self.jobs.get(id)?] };
         for job in meant {
             // It may have ended and left the history meanwhile.
             let _ = self.stop_job_as(permit.actor(), &job.id, request).await;
@@ -133,7 +135,7 @@ impl Registry {
     #[must_use]
     pub fn schedule_tasks(&self, _permit: &SystemPermit) -> Vec<ScheduleTask> {
         let task = |(kind, id)| {
-            let (schedule, _) = self.upkeep.jobs().schedule_in_force(kind)?;
+            let (schedule, _) = self.jobs.schedule_in_force(kind)?;
             (schedule.when != JobTiming::Off).then(|| ScheduleTask {
                 id,
                 vendor_type: job_type(kind),
@@ -150,7 +152,15 @@ impl Registry {
     /// # Errors
     /// [`JobError::Unknown`].
     pub fn is_schedule_paused(&self, _permit: &SystemPermit, name: &str) -> Result<bool, JobError> {
-        let (jobs, queues) = (self.upkeep.jobs(), self.queues_named(name)?);
+        let (jobs, queues) = (self.jobs, self.queues_named(name)?);
         Ok(jobs.is_paused(SCHEDULER) || queues.iter().all(|queue| jobs.is_paused(queue)))
+    }
+
+/// Asks a garbage collection to stop.
+    ///
+    /// # Errors
+    /// [`JobError::Unknown`].
+    pub async fn stop_gc(&self, permit: &SystemPermit, number: u64, request: &Arc<str>) -> Result<(), JobError> {
+        self.stop_job_as(permit.actor(), &GcJob::RULES.id(number), request).await.map(drop)
     }
 }

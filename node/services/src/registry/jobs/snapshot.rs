@@ -14,15 +14,15 @@ use crate::registry::{InternalFault, Registry};
 pub(super) struct SnapshotJob {}
 
 impl JobKind for SnapshotJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = Timestamp;
     type Error = InternalFault;
 
     // Stored earlier, the job would be in its own snapshot, and every restore would run it again.
-    const RULES: JobRules = JobRules { storage: JobStorage::AtEnd, ..JobRules::new("snapshot", "Copy the metadata") };
+    const RULES: JobRules = JobRules { storage: JobStorage::AtEnd, while_read_only: true, ..JobRules::new("snapshot", "Copy the metadata") };
 
     async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<Timestamp, InternalFault> {
-        let (now, snapshots) = (registry.now(), &registry.upkeep.parts.snapshots);
+        let (now, snapshots) = (registry.now(), &registry.snapshots);
         if job.info().trigger == JobTrigger::Manual {
             snapshots.take(now).await?;
         } else {
@@ -37,7 +37,7 @@ impl JobKind for SnapshotJob {
     }
 
     async fn default_schedule(registry: &Registry, config: &Config) -> Option<DefaultSchedule> {
-        let last_done = registry.upkeep.parts.snapshots.newest();
+        let last_done = registry.snapshots.newest();
         Some(DefaultSchedule { every: config.storage.snapshot_every.0, last_done, ..DefaultSchedule::default() })
     }
 }
@@ -45,6 +45,6 @@ impl JobKind for SnapshotJob {
 impl Registry {
     /// Takes a snapshot now and returns its time.
     pub async fn snapshot(&self, permit: &AdminPermit) -> Result<Timestamp, JobWaitError<InternalFault>> {
-        self.jobs(permit).run(self, SnapshotJob {}, self.act(permit.actor(), &"snapshot".into())).await
+        self.jobs.run(self, SnapshotJob {}, self.act(permit.actor(), &"snapshot".into())).await
     }
 }

@@ -4,6 +4,12 @@
 //! No part of a response depends on data hidden from the caller. So an id is a time and not a count, ids expire by age
 //! and not by the number of changes, and each project has its own limit.
 
+use crate::policy::ProjectPermit;
+use crate::policy::permission::Resource;
+use crate::policy::permission::Verb;
+use crate::registry::Registry;
+use storage::audit::AuditFilter;
+use storage::audit::AuditOrder;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -271,3 +277,61 @@ fn hash_of_rights(book: &DirectorySnapshot, sight: &Sight) -> u64 {
     }
     hasher.finish()
 }
+
+/// The newest entries of the audit log whose projects get a hint.
+const AUDITED: usize = 256;
+
+
+impl Registry {
+/// While this stays the same, [`Self::changes_since`] finds nothing new.
+    pub fn change_mark(&self) -> ChangeMark {
+        self.directory.read(|book| self.feed.mark(book, &*self.clock))
+    }
+
+/// Returns the changes detected since the id `after` that the caller may see. It can cost as much as a list.
+    pub fn changes_since(&self, sight: &Sight, after: Option<&str>) -> HintsSince {
+        self.feed.since(after, &self.directory, sight, &*self.clock)
+    }
+
+/// Announces a change that writes no record, to administrators.
+    pub fn announce(&self, topic: ChangeTopic) {
+        self.hint([Hint::Administrators(topic)]);
+    }
+
+/// Announces a change of a repository that writes no record.
+    pub fn announce_repository(&self, permit: &ProjectPermit, repository: RepositoryName) {
+        self.hint([Hint::Repository(permit.project().scope, repository)]);
+    }
+
+/// Announces a change of an image's scan.
+    pub(in crate::registry) fn announce_image(&self, scope: ScopeId, repository: RepositoryName) {
+        self.hint([Hint::Repository(scope, repository)]);
+    }
+
+/// Announces this many new entries in the audit log.
+    pub async fn announce_audit(&self, entries: u64) {
+        const READ: Option<Permission> = Some(Permission::new(Resource::Log, Verb::List));
+        if entries == 0 || !self.has_listeners() {
+            return;
+        }
+        let limit = usize::try_from(entries).map_or(AUDITED, |entries| entries.min(AUDITED));
+        let page = self.log.page(AuditFilter::default(), AuditOrder::NewestFirst, 0, limit).await;
+        let scopes = page.unwrap_or_default().entries.into_iter().filter_map(|entry| entry.told.scope);
+        let of_projects = scopes.map(|scope| Hint::Project(scope, READ, ChangeTopic::Audit));
+        self.hint(of_projects.chain([Hint::Administrators(ChangeTopic::Audit)]));
+    }
+
+pub(super) fn hint(&self, hints: impl IntoIterator<Item = Hint>) {
+        self.feed.note(hints, &*self.clock);
+    }
+}
+
+
+impl Registry {
+    /// Whether anybody polls for changes.
+    #[must_use]
+    pub fn has_listeners(&self) -> bool {
+        self.feed.has_listeners(&*self.clock)
+    }
+}
+

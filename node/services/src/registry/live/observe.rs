@@ -2,6 +2,7 @@
 //!
 //! There is no task for this. Listeners poll, a few times a second in total, so nothing runs without listeners.
 
+use crate::registry::live::journal::AUDITED;
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
@@ -31,8 +32,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const PAGE: usize = 256;
 const PAGES: usize = 16;
 
-/// The newest entries of the audit log whose projects get a hint.
-const AUDITED: usize = 256;
+
 
 #[derive(Debug, Default)]
 pub(super) struct Observer {
@@ -59,15 +59,9 @@ struct SiteSeen {
 }
 
 impl Registry {
-    /// While this stays the same, [`Self::changes_since`] finds nothing new.
-    pub fn change_mark(&self) -> ChangeMark {
-        self.directory.read(|book| self.live.journal.mark(book, &*self.clock))
-    }
+    
 
-    /// Returns the changes detected since the id `after` that the caller may see. It can cost as much as a list.
-    pub fn changes_since(&self, sight: &Sight, after: Option<&str>) -> HintsSince {
-        self.live.journal.since(after, &self.directory, sight, &*self.clock)
-    }
+    
 
     /// Polls for changes, unless another listener just did. It may be cancelled at any point.
     pub async fn look_for_changes(&self, sight: &Sight) -> Result<(), InternalFault> {
@@ -78,43 +72,21 @@ impl Registry {
         Ok(())
     }
 
-    /// Announces a change that writes no record, to administrators.
-    pub fn announce(&self, topic: ChangeTopic) {
-        self.hint([Hint::Administrators(topic)]);
-    }
+    
 
-    /// Announces a change of a repository that writes no record.
-    pub fn announce_repository(&self, permit: &ProjectPermit, repository: RepositoryName) {
-        self.hint([Hint::Repository(permit.project().scope, repository)]);
-    }
+    
 
-    /// Announces a change of an image's scan.
-    pub(in crate::registry) fn announce_image(&self, scope: ScopeId, repository: RepositoryName) {
-        self.hint([Hint::Repository(scope, repository)]);
-    }
+    
 
-    /// Announces this many new entries in the audit log.
-    pub async fn announce_audit(&self, entries: u64) {
-        const READ: Option<Permission> = Some(Permission::new(Resource::Log, Verb::List));
-        if entries == 0 || !self.live.journal.has_listeners(&*self.clock) {
-            return;
-        }
-        let limit = usize::try_from(entries).map_or(AUDITED, |entries| entries.min(AUDITED));
-        let page = self.upkeep.audit().page(AuditFilter::default(), AuditOrder::NewestFirst, 0, limit).await;
-        let scopes = page.unwrap_or_default().entries.into_iter().filter_map(|entry| entry.told.scope);
-        let of_projects = scopes.map(|scope| Hint::Project(scope, READ, ChangeTopic::Audit));
-        self.hint(of_projects.chain([Hint::Administrators(ChangeTopic::Audit)]));
-    }
+    
 
-    pub(super) fn hint(&self, hints: impl IntoIterator<Item = Hint>) {
-        self.live.journal.note(hints, &*self.clock);
-    }
+    
 
     async fn look_at_records(&self) -> Result<(), MetaError> {
         let mut guard = self.live.observer.records.lock().await;
         let (meta, now) = (self.store.meta(), self.clock.monotonic());
-        let Some(seen) = guard.as_mut().filter(|_| self.live.journal.has_listeners(&*self.clock)) else {
-            *guard = Some(RecordsSeen { at: now, place: self.last_place().await? });
+        let Some(seen) = guard.as_mut().filter(|_| self.has_listeners()) else {
+            *guard = Some(RecordsSeen { at: now, place: self.store.meta().last_cursor().await? });
             return Ok(());
         };
         if now.saturating_sub(seen.at) < PAUSE {
@@ -144,18 +116,7 @@ impl Registry {
         Ok(())
     }
 
-    /// Returns the sequence number of the newest record. It bisects, because reading all records takes seconds.
-    pub(in crate::registry) async fn last_place(&self) -> Result<u64, MetaError> {
-        let (mut low, mut high) = (0, u64::MAX);
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match self.store.meta().kept(middle, 1).await? {
-                (held, _) if held.is_empty() => high = middle,
-                (_, place) => low = place,
-            }
-        }
-        Ok(low)
-    }
+    
 
     /// Whether a record may have opened or settled a conflict. This site's own records follow all heads.
     async fn touches_conflict(&self, record: &Record) -> Result<bool, MetaError> {
@@ -185,7 +146,7 @@ impl Registry {
         };
         let now = SiteSeen {
             at,
-            jobs: self.upkeep.jobs().version(),
+            jobs: self.jobs.version(),
             mesh: picture.as_ref().map_or(0, hash_of_links),
             pending: (commits, pending),
             condition: (picture.is_some_and(|picture| picture.alone.is_some()), self.refuses_changes()),

@@ -104,7 +104,7 @@ impl Registry {
     /// Adds the counts since the last sample to the history.
     pub async fn sample_series(&self, metrics: &Metrics) {
         let step = self.now().as_secs().saturating_sub(LATE) / STEP.as_secs();
-        let Ok(status) = self.upkeep.status().await else { return };
+        let Ok(status) = self.local_status().await else { return };
         let sites = self.mesh.shown().await.sites;
         let lags = sites.iter().filter_map(|site| site.lag);
         let (clients, caches) = (metrics.client_totals(), self.mirror.totals());
@@ -135,7 +135,7 @@ impl Registry {
     pub fn save_series(&self) {
         self.live.series.samples().unsaved = None;
         let Some(file) = self.live.series.file.get() else { return };
-        if self.store.health().read_only().is_some() || self.upkeep.is_refusing_uploads() {
+        if self.store.health().read_only().is_some() || self.room.is_refusing_uploads() {
             return;
         }
         let bytes = self.live.series.samples().history.encode();

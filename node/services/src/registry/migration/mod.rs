@@ -366,7 +366,7 @@ impl Registry {
             before: serde_json::to_value(&left).ok(),
             ..AuditEvent::done(Operation::Delete, AuditResource::Site, "what was before it joined")
         };
-        self.audit_sink().note(AuditDraft { act: self.act(permit.actor(), request), told });
+        self.sink().note(AuditDraft { act: self.act(permit.actor(), request), told });
         Ok(())
     }
 }

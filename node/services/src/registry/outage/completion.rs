@@ -4,7 +4,9 @@
 //! outlives a restart while it waits for a window or for the uplink.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
+use futures::future::BoxFuture;
 
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
@@ -39,6 +41,11 @@ const GIVE_UP: Duration = Duration::from_secs(35 * 24 * 3600);
 
 /// Levels of nested indexes that are followed.
 const MAX_DEPTH: usize = 4;
+
+/// Makes one attempt to fetch an image's platforms from other sites, within the limits of the replication policies.
+/// The error is the obstacle.
+pub type ImageFetcher =
+    Arc<dyn Fn(RepositoryName, Digest, BTreeSet<String>) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 /// An image to complete.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -185,13 +192,13 @@ impl Registry {
     }
 
     /// Starts the attempts that are due, and returns whether the queue has entries.
-    pub(super) fn start_due_completions(&self) -> bool {
+    pub(super) fn start_due_completions(&self, fetcher: &ImageFetcher) -> bool {
         let mut queue = self.outage.queue.lock();
         while let Some(image) = queue.take(self.clock.monotonic()) {
-            let this = self.clone();
+            let (this, fetcher) = (self.clone(), Arc::clone(fetcher));
             self.scope.spawn("completion of a pulled image", async move {
                 tokio::select! {
-                    () = Box::pin(this.run_completion(image)) => {}
+                    () = Box::pin(this.run_completion(image, fetcher)) => {}
                     () = this.scope.stopping() => {}
                 }
             });
@@ -199,12 +206,12 @@ impl Registry {
         !queue.0.is_empty()
     }
 
-    async fn run_completion(&self, image: Completion) {
+    async fn run_completion(&self, image: Completion, fetcher: ImageFetcher) {
         let (this, own) = (self.clone(), image.clone());
         // In a task of its own, so that a panic does not leave the entry running.
         let attempt = self.scope.run("attempt to complete an image", async move {
             tokio::select! {
-                attempt = Box::pin(this.attempt_completion(&own)) => attempt.map_err(|error| error.to_string()),
+                attempt = Box::pin(this.attempt_completion(&own, &fetcher)) => attempt.map_err(|error| error.to_string()),
                 () = this.scope.stopping() => Ok(Attempt::Busy),
             }
         });
@@ -220,7 +227,7 @@ impl Registry {
         }
     }
 
-    async fn attempt_completion(&self, image: &Completion) -> Result<Attempt, ShelfError> {
+    async fn attempt_completion(&self, image: &Completion, fetcher: &ImageFetcher) -> Result<Attempt, ShelfError> {
         let Completion { repository: name, digest, platforms, .. } = image;
         let parts = self.pull_parts(name, *digest, platforms).await?;
         if parts.missing().any(|part| self.fetch.is_downloading(&part.digest)) {
@@ -238,7 +245,7 @@ impl Registry {
             self.store.meta().put_locals(vec![row]).await.map_err(InternalFault::from)?;
         }
         let Some(cache) = self.mirror.place(name) else {
-            let brought = self.bring_pulled_image(name, *digest, platforms).await;
+            let brought = fetcher(name.clone(), *digest, platforms.clone()).await;
             return Ok(brought.map_or_else(Attempt::Failed, |()| Attempt::Done));
         };
         let cache = cache.for_look();

@@ -164,9 +164,7 @@ impl Registry {
         let (repository, since) = (self.canonical_name(permit.repository()), self.now());
         self.remember_stale((&repository, tag), digest, newest, since);
         self.audit_fallback(permit, tag, (digest, newest), id);
-        if let Some(metrics) = self.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
-            metrics.outage.fallbacks.inc();
-        }
+        self.metrics.outage.fallbacks.inc();
         let completes = !permit.ignores_pulls() && self.is_switched_on(&repository, COMPLETE_PULLS);
         if let Some(scope) = permit.project().filter(|_| completes) {
             let (digest, tag, request) = (newest, Some(tag.clone()), None);
@@ -198,7 +196,7 @@ impl Registry {
 
     /// Whether a source confirms in time that it has what the newest version lacks here. It downloads only manifests.
     async fn can_fetch<Reserve>(&self, request: &TagRequest<'_, Reserve>, newest: Digest, fallback: &Fallback) -> bool {
-        if self.upkeep.is_refusing_uploads() || self.store.health().read_only().is_some() {
+        if self.room.is_refusing_uploads() || self.store.health().read_only().is_some() {
             return false;
         }
         let name = request.permit.repository();

@@ -67,13 +67,13 @@ impl OutageState {
 
 impl Registry {
     /// Completes pulled images and reviews fallbacks, for as long as the node runs.
-    pub async fn keep_images_whole(&self) {
+    pub async fn keep_images_whole(&self, fetcher: completion::ImageFetcher) {
         if let Err(error) = self.load_completions().await.and(self.forget_old_platforms().await) {
             tracing::warn!(%error, "the list of incomplete images can't be read");
         }
         let mut next_review = self.clock.monotonic() + REVIEW;
         loop {
-            let has_entries = self.start_due_completions();
+            let has_entries = self.start_due_completions(&fetcher);
             self.publish_outage_metrics();
             if self.clock.monotonic() >= next_review {
                 self.expire_watches();
@@ -96,10 +96,9 @@ impl Registry {
     }
 
     fn publish_outage_metrics(&self) {
-        if let Some(metrics) = self.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
+        let metrics = &self.metrics;
             metrics.outage.stale_tags.set(self.outage.stale.lock().len() as u64);
             metrics.outage.incomplete_images.set(self.outage.queue.lock().status(0).0);
-        }
     }
 
     /// Whether a switch of the repository's project is on, as it is by default.

@@ -119,7 +119,7 @@ impl Registry {
     }
 
     fn replication_jobs(&self) -> Vec<JobInfo> {
-        self.upkeep.jobs().list(Some(ReplicationJob::RULES.name)).unwrap_or_default()
+        self.jobs.list(Some(ReplicationJob::RULES.name)).unwrap_or_default()
     }
 
     pub(super) fn unfinished_executions(&self) -> Vec<ReplicationJob> {
@@ -140,7 +140,7 @@ impl Registry {
         };
         let request =
             JobRequest { kind: ReplicationJob::RULES.name.into(), parameters: parameters_of(&order), external: false };
-        Ok(self.upkeep.jobs().start_by(self, request, trigger, act).await?.number)
+        Ok(self.jobs.start_by(request, trigger, act).await?.number)
     }
 
     fn check_sight(&self, permit: &SystemPermit) -> Result<(), ExecutionError> {
@@ -153,7 +153,7 @@ impl Registry {
 
     fn execution_job(&self, permit: &SystemPermit, id: u64) -> Result<JobInfo, ExecutionError> {
         self.check_sight(permit)?;
-        self.upkeep.jobs().get(&ReplicationJob::RULES.id(id)).map_err(|_| ExecutionError::Absent("execution"))
+        self.jobs.get(&ReplicationJob::RULES.id(id)).map_err(|_| ExecutionError::Absent("execution"))
     }
 
     fn note_execution(&self, permit: &SystemPermit, request: &Arc<str>, id: u64, details: serde_json::Value) {
@@ -187,7 +187,7 @@ impl Registry {
         if !job.state.has_ended() && !job.stop_requested {
             self.note_execution(permit, request, id, json!({ "action": "stop" }));
         }
-        Ok(self.upkeep.jobs().stop(&job.id, &permit.actor().name).await.map(drop)?)
+        Ok(self.jobs.stop(&job.id, &permit.actor().name).await.map(drop)?)
     }
 
     /// The executions at this site, the newest first.

@@ -34,7 +34,7 @@ impl ReplicationJob {
 }
 
 impl JobKind for ReplicationJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = Replicated;
     type Error = TransferError;
 

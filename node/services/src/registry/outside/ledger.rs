@@ -146,7 +146,7 @@ impl Registry {
     pub(super) async fn prune_ledger(&self) -> Result<(), MetaError> {
         let (mut rows, mut kept) = (Vec::<Row>::new(), 0);
         for (execution, mut tally) in self.tallies().await?.into_iter().rev() {
-            let job = self.upkeep.jobs().get(&ReplicationJob::RULES.id(execution)).ok();
+            let job = self.jobs.get(&ReplicationJob::RULES.id(execution)).ok();
             kept += tally.total;
             let is_surplus = kept > MAX_TASKS as u64 && !tally.are_tasks_dropped;
             if job.as_ref().is_some_and(|job| !job.state.has_ended() || !is_surplus) {

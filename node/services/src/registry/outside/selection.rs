@@ -1,5 +1,9 @@
 //! The content that a rule selects, and its names at the destination.
 
+use crate::directory::book::DirectorySnapshot;
+use protocol::record::ScopeId;
+use protocol::record::governed::Label;
+use std::collections::BTreeSet;
 use protocol::Tag;
 use protocol::doublestar::Doublestar;
 use protocol::record::governed::{ReplicationRule, RuleFilterKind};
@@ -110,6 +114,28 @@ fn is_attachment(tag: &Tag) -> bool {
     let is_hash = |hex: &str| hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
     let hash = tag.as_str().strip_prefix("sha256-").or_else(|| tag.as_str().strip_prefix("sha512-"));
     hash.is_some_and(is_hash) || crate::registry::attached::subject_of(tag).is_some()
+}
+
+
+/// The labels of this registry by which a rule keeps images from being sent.
+fn excluding_labels(rule: &ReplicationRule) -> BTreeSet<String> {
+    let selection = RuleSelection::of(rule).ok().filter(|_| !rule.pulls);
+    selection.iter().flat_map(RuleSelection::excluding_labels).cloned().collect()
+}
+
+/// Returns the reason a label can't lose its name now: a rule would then send the images that it excludes.
+pub(super) fn rule_that_needs(book: &DirectorySnapshot, scope: Option<ScopeId>, label: &Label) -> Option<String> {
+    let project = scope.and_then(|scope| book.project_of(&scope));
+    let needs = |rule: &ReplicationRule| {
+        excluding_labels(rule).contains(&label.name)
+            && project.is_none_or(|it| RuleSelection::of(rule).is_ok_and(|rule| rule.may_take_from(it.name.as_str())))
+    };
+    ReplicationRule::all(book, None).iter().any(needs).then(|| {
+        format!(
+            "a replication rule leaves out images with the label {}: an administrator has to change it first",
+            label.name
+        )
+    })
 }
 
 #[cfg(test)]

@@ -204,7 +204,7 @@ impl Registry {
     /// Records the work that an ended execution left undone. One that an administrator stopped is not repeated.
     async fn after_execution(&self, execution: u64, mut state: TriggerState) -> Result<TriggerState, MetaError> {
         let batch: BTreeSet<Change> = std::mem::take(&mut state.batch).into_iter().collect();
-        let job = self.upkeep.jobs().get(&ReplicationJob::RULES.id(execution)).ok();
+        let job = self.jobs.get(&ReplicationJob::RULES.id(execution)).ok();
         let tasks = self.stored_tasks(execution).await?;
         let left: BTreeSet<Change> = match job.map(|job| job.state) {
             Some(JobState::Succeeded | JobState::Stopped) => BTreeSet::new(),

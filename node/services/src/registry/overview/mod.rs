@@ -36,7 +36,7 @@ impl Registry {
             catching_up: self.mesh.is_catching_up(),
             outage: self.outage_status(),
             deleted_unseen: self.deleted_unseen().await?,
-            ..self.upkeep.status().await?
+            ..self.local_status().await?
         };
         let machines = match self.mesh.pending().await {
             Ok(pending) => pending.machines,
@@ -46,7 +46,7 @@ impl Registry {
         let links = self.mesh.own_links(&mesh).await;
         let mut found = here::problems(&status, &mesh, now);
         found.extend(sites::problems(&sites::SiteFacts { mesh: &mesh, status: &status, links: &links, now }));
-        let mut local = work::failed_jobs(&self.upkeep.jobs().list(None).unwrap_or_default(), &status, now);
+        let mut local = work::failed_jobs(&self.jobs.list(None).unwrap_or_default(), &status, now);
         for (upstream, statistics) in self.mirror.standings() {
             if self.directory.read(|book| book.upstreams().get(upstream.id) == Some(&upstream)) {
                 local.extend(work::upstream(&upstream.name, &statistics, self.mirror.last_error(&upstream).as_ref()));

@@ -1,5 +1,6 @@
 //! A deduplicated table of image parts and the sites that hold them. It lives for one request.
 
+use crate::registry::placement::view::platforms_of;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -195,11 +196,4 @@ fn those_held(ids: Vec<PartId>, answer: Vec<bool>) -> impl Iterator<Item = PartI
     ids.into_iter().zip(answer).filter_map(|(id, is_held)| is_held.then_some(id))
 }
 
-/// Returns the union of the platforms of several rules; empty means all.
-pub(super) fn platforms_of<'a>(each: impl IntoIterator<Item = &'a BTreeSet<String>>) -> BTreeSet<String> {
-    let each: Vec<_> = each.into_iter().collect();
-    if each.iter().any(|platforms| platforms.is_empty()) {
-        return BTreeSet::new();
-    }
-    each.into_iter().flatten().cloned().collect()
-}
+

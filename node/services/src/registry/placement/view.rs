@@ -91,12 +91,17 @@ impl PlacementView {
     }
 }
 
-impl Registry {
-    /// The saved policies. Cheap: call this before [`Registry::placement_view`] where there may be none.
-    #[must_use]
-    pub fn placement_rules(&self) -> PlacementRules {
-        self.directory.read(|book| book.placement_rules().clone())
+/// Returns the union of the platforms of several rules; empty means all.
+pub(super) fn platforms_of<'a>(each: impl IntoIterator<Item = &'a BTreeSet<String>>) -> BTreeSet<String> {
+    let each: Vec<_> = each.into_iter().collect();
+    if each.iter().any(|platforms| platforms.is_empty()) {
+        return BTreeSet::new();
     }
+    each.into_iter().flatten().cloned().collect()
+}
+
+impl Registry {
+    
 
     /// The saved policies and the sites.
     pub async fn placement_view(&self) -> PlacementView {

@@ -56,7 +56,7 @@ fn any_prunes(rules: &PlacementRules) -> bool {
 }
 
 impl JobKind for PruneJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = PruneTally;
     type Error = ShelfError;
 
@@ -111,7 +111,7 @@ impl JobKind for PruneJob {
         if !any_prunes(&rules) || std::mem::replace(&mut *started_for, rules.clone()).is_same(&rules) {
             return None;
         }
-        let schedule = registry.upkeep.jobs().schedule(Self::RULES.name).ok().filter(|it| it.when != "off")?;
+        let schedule = registry.jobs.schedule(Self::RULES.name).ok().filter(|it| it.when != "off")?;
         serde_json::from_value(schedule.parameters.into()).ok()
     }
 

@@ -158,7 +158,7 @@ impl Registry {
             }
         }
         let mut found = BTreeSet::new();
-        if missing.into_values().fold(0, u64::saturating_add) > self.upkeep.parts.room.spare() {
+        if missing.into_values().fold(0, u64::saturating_add) > self.room.spare() {
             return Ok(found);
         }
         others.sort_unstable();

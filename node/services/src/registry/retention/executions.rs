@@ -115,7 +115,7 @@ fn execution(project: &ProjectEntry, job: JobInfo) -> RetentionExecution {
 impl Registry {
     /// The jobs of a project, the newest first.
     fn retention_jobs(&self, project: &ProjectEntry) -> Vec<JobInfo> {
-        let mut jobs = self.upkeep.jobs().list(Some(RetentionJob::RULES.name)).unwrap_or_default();
+        let mut jobs = self.jobs.list(Some(RetentionJob::RULES.name)).unwrap_or_default();
         let name = json!(project.name);
         jobs.retain(|job| job.parameters.get("project") == Some(&name) && job.created >= project.settings.created.0);
         let scope = json!(project.scope.to_string());
@@ -144,7 +144,7 @@ impl Registry {
             };
             if number == run
                 || older.contains(&number)
-                || self.upkeep.jobs().get(&RetentionJob::RULES.id(number)).is_err()
+                || self.jobs.get(&RetentionJob::RULES.id(number)).is_err()
             {
                 let logs = (1..=count).map(|task| log_name(number, task));
                 rows.extend(logs.chain([tasks_name(number), format!("{INDEX}{number}")]).map(|name| (name, None)));
@@ -178,7 +178,7 @@ impl Registry {
         let (kind, parameters) =
             (RetentionJob::RULES.name.to_owned(), parameters_of(&RetentionJob::of(project, dry_run)));
         let (wanted, act) = (JobRequest { kind, parameters, external: false }, self.act(permit.actor(), request));
-        let job = self.upkeep.jobs().start(self, wanted, act).await?;
+        let job = self.jobs.start(wanted, act).await?;
         self.note_retention(permit, request, &job, "run");
         Ok(job.number)
     }
@@ -197,7 +197,7 @@ impl Registry {
         if !job.state.has_ended() {
             self.note_retention(permit, request, &job, "stop");
         }
-        Ok(self.upkeep.jobs().stop(&job.id, &permit.actor().name).await.map(drop)?)
+        Ok(self.jobs.stop(&job.id, &permit.actor().name).await.map(drop)?)
     }
 
     fn note_retention(&self, permit: &ProjectPermit, request: &Arc<str>, job: &JobInfo, action: &str) {

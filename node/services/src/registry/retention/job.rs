@@ -72,7 +72,7 @@ impl RetentionJob {
 }
 
 impl JobKind for RetentionJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = RetentionTotals;
     type Error = RetentionError;
 
@@ -84,7 +84,7 @@ impl JobKind for RetentionJob {
     };
 
     async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<RetentionTotals, RetentionError> {
-        let project = registry.project_of_job(job, &self.project);
+        let project = registry.jobs.project_of(job, &registry.directory, &self.project);
         let project = project.filter(|it| self.scope.as_ref().is_none_or(|scope| *scope == it.scope.to_string()));
         let project = project.ok_or(DirectoryError::Absent("project"))?;
         if let Some(why) = registry.retention_obstacle(&project).filter(|_| !self.dry_run) {

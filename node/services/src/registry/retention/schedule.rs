@@ -1,6 +1,10 @@
 //! The retention schedule and the choice of the site that runs it. State: for each project, the time up to which this
 //! site has followed its schedule.
 
+use crate::registry::retention::timing::OFF;
+use crate::registry::retention::timing::WORDS;
+use crate::registry::retention::timing::normal_schedule;
+use crate::registry::retention::timing::cron_of;
 use std::collections::BTreeSet;
 
 use protocol::Timestamp;
@@ -17,34 +21,13 @@ use crate::mesh::roster::SiteRoster;
 use crate::registry::Registry;
 use crate::registry::metadata::{RETENTION_SCHEDULE, RETENTION_WITHOUT_SITES};
 
-const OFF: &str = "off";
 
-/// The schedule keywords, with Harbor's cron fields for them.
-const WORDS: [(&str, &str); 4] =
-    [(OFF, ""), ("hourly", "0 0 * * * *"), ("daily", "0 0 0 * * *"), ("weekly", "0 0 0 * * 0")];
 
-/// Normalizes a schedule for storage: a lowercase keyword, or five or six cron fields.
-pub(in crate::registry) fn normal_schedule(typed: &str) -> Result<String, DirectoryError> {
-    let text = typed.trim().to_ascii_lowercase();
-    if matches!(text.as_str(), "" | "none" | OFF) {
-        return Ok(OFF.to_owned());
-    }
-    let text = if WORDS.iter().any(|(word, _)| *word == text) { text } else { typed.trim().to_owned() };
-    let is_good = JobTiming::cron(&cron_of(&text)).is_ok_and(|timing| !timing.never_matches(Timestamp(0)));
-    is_good.then_some(text).ok_or_else(|| {
-        DirectoryError::Invalid(format!(
-            "{RETENTION_SCHEDULE} must be off, hourly, daily, weekly, or cron fields in UTC such as \"0 30 2 * * *\", not \
-             {typed:?}"
-        ))
-    })
-}
 
-fn cron_of(schedule: &str) -> String {
-    WORDS
-        .iter()
-        .find(|(word, _)| *word == schedule)
-        .map_or_else(|| with_seconds(schedule), |(_, cron)| (*cron).to_owned())
-}
+
+
+
+
 
 /// The six cron fields of a project's schedule; empty if it has none.
 pub(super) fn cron_in(project: &ProjectEntry) -> String {
@@ -107,7 +90,7 @@ impl Registry {
             let is_due =
                 (followed.is_some() || due > project.settings.updated) && rules.iter().all(|it| due > it.updated);
             if is_due && !self.is_retention_busy(&project) && self.runs_schedule_of(&project).await {
-                self.upkeep.jobs().start_needed(self, &RetentionJob::of(&project, false)).await;
+                self.jobs.start_needed(&RetentionJob::of(&project, false)).await;
             }
         }
         Ok(())

@@ -217,8 +217,4 @@ impl Registry {
     }
 }
 
-impl PullReports for Registry {
-    fn report_pulls(&self, peer: NodeKey, exchange: Exchange) -> PortFuture<'_, ()> {
-        Box::pin(self.answer_with_pulls(peer, exchange))
-    }
-}
+

@@ -1,5 +1,6 @@
 //! The engine that scans an image through an adapter. State: this node's URLs, and the latest metadata of each adapter.
 
+use crate::registry::describe::SBOM_TYPES;
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -22,8 +23,7 @@ use crate::registry::Registry;
 /// The media types of Harbor's vulnerability report, the newer first.
 pub const REPORT_TYPES: [&str; 2] =
     [HARBOR_REPORT_MEDIA_TYPE, "application/vnd.scanner.adapter.vuln.report.harbor+json; version=1.0"];
-/// The formats of SBOMs, the preferred first.
-pub(in crate::registry) const SBOM_TYPES: [&str; 2] = ["application/vnd.cyclonedx+json", "application/spdx+json"];
+
 const SBOM_REPORT_TYPE: &str = "application/vnd.security.sbom.report+json; version=1.0";
 
 /// The properties with an adapter's authorization scheme for the pass, and with the time of its database.
@@ -105,15 +105,9 @@ impl Registry {
         self.adapters.access.send_replace(Some(access));
     }
 
-    /// The URL that clients use, once the node listens.
-    pub(in crate::registry) fn own_url(&self) -> Option<String> {
-        self.adapters.access.borrow().as_ref().map(|access| access.public_url.clone())
-    }
+    
 
-    /// Waits until the node listens.
-    pub(in crate::registry) async fn own_url_is_known(&self) {
-        let _ = self.adapters.access.subscribe().wait_for(Option::is_some).await.is_ok();
-    }
+    
 
     /// Scans an image with an adapter. The adapter can pull from the repository until this future ends or is dropped.
     /// An SBOM that is wanted together with a report is left out if the adapter produces none.

@@ -120,7 +120,7 @@ impl Registry {
     }
 
     fn free_disk(&self) -> u64 {
-        let room = self.upkeep.parts.room.status().ok().filter(|room| room.refusing_uploads.is_none());
+        let room = self.room.status().ok().filter(|room| room.refusing_uploads.is_none());
         room.map_or(0, |room| room.available.saturating_sub(SPARE))
     }
 

@@ -168,7 +168,7 @@ impl Registry {
         let mut place = match seen.place {
             Some(place) => place,
             // The sweeps cover earlier records.
-            None => self.last_place().await.map_err(failure)?,
+            None => self.store.meta().last_cursor().await.map_err(failure)?,
         };
         let databases =
             DATABASES.map(|kind| self.database_setting(kind).map(|(name, tag)| (self.recorded_name(&name), tag)));
@@ -239,11 +239,11 @@ impl Registry {
         if is_new || !is_undone {
             seen.rematch = Default::default();
         }
-        let jobs = self.upkeep.jobs();
+        let jobs = self.jobs;
         if jobs.is_busy::<RematchJob>() {
             seen.rematch.0 = now + seen.rematch.1;
         } else if is_new || (is_undone && seen.rematch.0 <= now) {
-            jobs.start_needed(self, &RematchJob {}).await;
+            jobs.start_needed(&RematchJob {}).await;
             let pause = (seen.rematch.1 * 2).clamp(REMATCH_PAUSES.0, REMATCH_PAUSES.1);
             (seen.databases, seen.behind, seen.rematch) = (Some(wanted), behind, (now + pause, pause));
         }

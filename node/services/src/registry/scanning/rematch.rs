@@ -39,7 +39,7 @@ pub(in crate::registry) struct RematchReport {
 }
 
 impl JobKind for RematchJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = RematchReport;
     type Error = ScanFailure;
 

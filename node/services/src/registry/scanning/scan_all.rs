@@ -41,7 +41,7 @@ pub(in crate::registry) struct ScanTally {
 }
 
 impl JobKind for ScanAllJob {
-    type Host = Registry;
+    type Service = Registry;
     type Output = ScanTally;
     type Error = ScanFailure;
 
@@ -166,7 +166,7 @@ impl Registry {
     }
 
     fn scan_all_jobs(&self) -> Vec<JobInfo> {
-        self.upkeep.jobs().list(Some(KIND)).unwrap_or_default()
+        self.jobs.list(Some(KIND)).unwrap_or_default()
     }
 
     fn note_scan_all(&self, permit: &SystemPermit, request: &Arc<str>, details: serde_json::Value) {
@@ -181,7 +181,7 @@ impl Registry {
             return Err(JobError::Conflict("a scan of all images is still running".into()).into());
         }
         let job = JobRequest { kind: KIND.into(), parameters: JobParameters::new(), external: false };
-        self.upkeep.jobs().start(self, job, self.act(permit.actor(), request)).await?;
+        self.jobs.start(job, self.act(permit.actor(), request)).await?;
         self.note_scan_all(permit, request, json!({ "action": "run" }));
         Ok(())
     }
@@ -190,7 +190,7 @@ impl Registry {
     pub async fn stop_scan_all(&self, permit: &SystemPermit, request: &Arc<str>) -> bool {
         let mut stopped = false;
         for job in self.scan_all_jobs().iter().filter(|job| !job.state.has_ended()) {
-            stopped |= self.upkeep.jobs().stop(&job.id, &permit.actor().name).await.is_ok();
+            stopped |= self.jobs.stop(&job.id, &permit.actor().name).await.is_ok();
         }
         if stopped {
             self.note_scan_all(permit, request, json!({ "action": "stop" }));
@@ -236,7 +236,7 @@ impl Registry {
     /// The schedule of scans of all images, and its next time. `None`: there is none, or it is off.
     #[must_use]
     pub fn scan_all_schedule(&self, _permit: &SystemPermit) -> Option<(StoredSchedule, Option<Timestamp>)> {
-        let jobs = self.upkeep.jobs();
+        let jobs = self.jobs;
         let schedule = jobs.stored_schedule(KIND).filter(|schedule| schedule.when != JobTiming::Off)?;
         Some((schedule, jobs.schedule(KIND).ok()?.next_run.map(Timestamp)))
     }
@@ -250,7 +250,7 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<(), JobError> {
         let details = json!({ "type": label, "when": String::from(when.clone()) });
-        self.upkeep.jobs().set_schedule(KIND, when, None, Some(label)).await?;
+        self.jobs.set_schedule(KIND, when, None, Some(label)).await?;
         self.note_scan_all(permit, request, details);
         Ok(())
     }

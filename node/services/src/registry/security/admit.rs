@@ -1,6 +1,7 @@
 //! The single enforcement point of gates and denials: reads of manifests call `admit_manifest`, `read_blob` and mounts
 //! call `admit_blob`, and copies call `admit_copy`. State: hints.
 
+use crate::registry::errors::PullRefusal;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,34 +34,9 @@ pub(super) const EVIDENCE_WAIT: Duration = Duration::from_secs(20);
 /// The longest wait if the signatures could only avoid a warning.
 const WARNING_WAIT: Duration = Duration::from_secs(1);
 
-/// The reasons why an image is not served.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}. To pull it, {}", self.reason(), .objections[0].advice)]
-pub struct PullRefusal {
-    digest: Digest,
-    /// At least one.
-    objections: Vec<PullObjection>,
-}
 
-impl PullRefusal {
-    /// The manifest or blob that was refused.
-    #[must_use]
-    pub const fn digest(&self) -> &Digest {
-        &self.digest
-    }
 
-    /// The first reason, in a sentence.
-    #[must_use]
-    pub fn reason(&self) -> String {
-        self.objections.first().map(words::sentence).unwrap_or_default()
-    }
 
-    /// All reasons.
-    #[must_use]
-    pub fn objections(&self) -> &[PullObjection] {
-        &self.objections
-    }
-}
 
 /// Caches that speed up admission. A lost or wrong hint changes no decision.
 #[derive(Debug, Default)]
@@ -251,7 +227,8 @@ impl Registry {
         let is_unscanned = |objection: &Objection| matches!(objection.cause, Cause::Gate(_, GateObjection::Unscanned));
         let (hints, now, mut longest) = (&self.security.hints, self.clock.monotonic(), Duration::ZERO);
         for objection in objections.iter().filter(|objection| is_unscanned(objection)) {
-            self.request_scan(&at.repository, &objection.image);
+            // With a full queue the request is lost, and the next pull repeats it.
+let _ = self.scan_requests.try_send((at.repository.clone(), objection.image));
             let gate = &objection.gate(&at.rules)?.gate;
             if gate.mode == GateMode::Enforce {
                 let key = hints.hasher.hash_one((&at.repository, objection.image));

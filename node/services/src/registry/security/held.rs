@@ -1,5 +1,6 @@
 //! Promotion: a pushed tag waits until its image passes the gates that hold. State: one record for each waiting tag.
 
+use crate::registry::errors::MAX_HELD_TAGS;
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
@@ -23,8 +24,7 @@ use crate::policy::{Permission, Permit, ProjectPermit, PullRight, Resource, Sigh
 use crate::registry::shelf::proven;
 use crate::registry::{InternalFault, ManifestError, Registry, ShelfError};
 
-/// The most tags that wait in one project.
-pub const MAX_HELD_TAGS: usize = 1000;
+
 
 /// The longest that a tag waits. Afterwards its image stays, untagged.
 const LONGEST_WAIT: Duration = Duration::from_secs(30 * 86_400);

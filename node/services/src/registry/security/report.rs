@@ -54,7 +54,7 @@ impl Registry {
         permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<(ManifestFacts, Vec<Objection>), ManifestError> {
-        let stored = Box::pin(self.manifest_to_inspect(permit, reference)).await?;
+        let stored = Box::pin(self.manifest_for_look(permit, reference)).await?;
         let read = || Box::pin(self.read_facts(at, &stored.digest, Some(&stored), true));
         let facts = read().await?.ok_or(ManifestError::Unknown)?;
         self.try_evidence(at, &facts, EVIDENCE_WAIT).await;

@@ -1,5 +1,6 @@
 //! Text formatting of objections and signatures.
 
+use crate::registry::errors::sentence;
 use protocol::pull_gate::{CountedFindings, GateObjection};
 use protocol::record::governed::TrustPurpose;
 use protocol::{Digest, Timestamp};
@@ -227,11 +228,4 @@ pub(super) fn objection(
     }
 }
 
-/// One sentence for a client, with the gate and its objection.
-pub(super) fn sentence(objection: &PullObjection) -> String {
-    match (objection.gate.as_str(), objection.floor) {
-        ("", _) => objection.message.clone(),
-        (gate, true) => format!("the mesh's gate {gate} objects to this image: {}", objection.message),
-        (gate, false) => format!("the gate {gate} objects to this image: {}", objection.message),
-    }
-}
+

@@ -262,7 +262,7 @@ pub(in crate::http::api) async fn holders(ask: &Ask<'_>) -> Result<Response, Err
     let (permit, reference) = (ask.permit_repository(READ_ARTIFACT, &name)?, reference(ask)?);
     let registry = ask.call.registry();
     let image = registry.readable_image((&permit, READ_ARTIFACT), name, reference);
-    let image = surveys::answer(ask.call, |_| async { Ok(image.await?) }).await?;
+    let image = crate::context::list_query(ask.call, |_| async { Ok(image.await?) }).await?;
     let turn = crate::http::api::elsewhere::turn_to_ask_all(ask.call).await?;
     let mut holders = Box::pin(registry.holders(&image, turn)).await?;
     if let Ok(permit) = ask.call.gate().permit_administration(&ask.call.principal) {

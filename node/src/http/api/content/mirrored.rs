@@ -69,7 +69,7 @@ async fn explain(ask: &Ask<'_>, outage: Option<String>) -> Result<Response, Erro
     };
     let why = ask.call.registry().why_pull(permit, &repository, &tag).await?;
     let local = ask.call.registry().local_image(permit, repository.clone(), tag.clone());
-    let local = surveys::answer(ask.call, |_| async { Ok(local.await?) }).await?;
+    let local = crate::context::list_query(ask.call, |_| async { Ok(local.await?) }).await?;
     let (parts, missing) = local.parts;
     let mut then = match &why.plan {
         Some(plan) if plan.is_here && missing > 0 => {
@@ -88,7 +88,7 @@ async fn explain(ask: &Ask<'_>, outage: Option<String>) -> Result<Response, Erro
             let (registry, names_sites) = (ask.call.registry(), ask.logged_in().is_ok());
             let pull = Permission::new(Resource::Repository, Verb::Pull);
             let image = registry.readable_image((permit, pull), repository.clone(), Reference::Tag(tag.clone()));
-            let image = surveys::answer(ask.call, |_| async { Ok(image.await?) }).await?;
+            let image = crate::context::list_query(ask.call, |_| async { Ok(image.await?) }).await?;
             let turn =
                 if names_sites { Some(crate::http::api::elsewhere::turn_to_ask_all(ask.call).await?) } else { None };
             Box::pin(registry.why_from_sites(&image, turn)).await?
@@ -107,7 +107,7 @@ async fn explain(ask: &Ask<'_>, outage: Option<String>) -> Result<Response, Erro
     let downloads = match ask.call.gate().permit_administration(&ask.call.principal) {
         Ok(admin) => {
             let (repository, tag, cached) = (repository.clone(), tag.clone(), known.map(|(digest, _)| digest));
-            let sum = surveys::answer(ask.call, move |call| async move {
+            let sum = crate::context::list_query(ask.call, move |call| async move {
                 Ok(call.registry().image_downloads(&admin, &repository, &tag, cached).await?)
             });
             Some(Box::pin(sum).await?)

@@ -66,7 +66,7 @@ pub(in crate::http::api) async fn take_place(call: &Call, sight: Sight) -> Resul
         let why = "this answer has no end: send Accept: text/event-stream, or poll /mesh/changes or /mesh/event-log";
         return Err(Error::new(StatusCode::NOT_ACCEPTABLE, "UNSUPPORTED", why));
     }
-    let places = &call.app.streams;
+    let places = &call.api.streams;
     let places = if sight.holder() == PrincipalKind::Anonymous { &places.visitors } else { &places.accounts };
     let full = |_| Error::too_many(30, "too many event streams are open: close one, or poll /mesh/changes");
     places.take(surveys::party(call)).await.map_err(full)

@@ -240,7 +240,7 @@ async fn a_stream_ends_with_its_session_its_account_or_its_rights() {
 #[tokio::test]
 async fn streams_are_bounded_stay_at_their_site_and_end_when_the_node_stops() {
     let edge = Edge::start().await;
-    let places = &edge.app.streams;
+    let places = &edge.api.streams;
     let (mut open, mut taken) = (Vec::new(), Vec::new());
     for _ in 0..places.visitors.bounds().places_each {
         open.push(edge.listen("").await);

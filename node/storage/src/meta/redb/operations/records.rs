@@ -30,6 +30,19 @@ use crate::sealed::Sealer;
 use ground::workers::TaskScope;
 
 impl MetaStore {
+    /// Returns the cursor of the newest record. It bisects, because reading all records takes seconds.
+    pub async fn last_cursor(&self) -> Result<u64, MetaError> {
+        let (mut low, mut high) = (0, u64::MAX);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match self.kept(middle, 1).await? {
+                (records, _) if records.is_empty() => high = middle,
+                (_, cursor) => low = cursor,
+            }
+        }
+        Ok(low)
+    }
+
 /// Ingests records from other sites, with any available values. The caller must have verified their signatures.
     /// Records of authors who never had a grant are skipped and reported. Content that is then no longer alive is
     /// removed as by [`MetaStore::delete_manifest`]. Idempotent, and a repeat may supply a missing value.

@@ -1,0 +1,130 @@
+//! Deletes of manifests and blobs by registry clients.
+
+
+use crate::directory::DirectoryError;
+use crate::directory::draft::DirectoryDraft;
+use storage::meta::Act;
+use crate::auth::Actor;
+use crate::registry::cached::repository;
+use protocol::RepositoryName;
+use crate::registry::blobs::BlobError;
+use storage::meta::UnlinkedBlob;
+use crate::policy::DeleteRight;
+use crate::policy::Permit;
+use crate::registry::Registry;
+use crate::registry::manifests::ManifestError;
+use protocol::Digest;
+use protocol::Reference;
+use protocol::Tag;
+use std::sync::Arc;
+use storage::error::InternalFault;
+use storage::meta::DeletedManifest;
+/// The result of a durable manifest delete.
+#[derive(Clone, Debug)]
+pub struct Deleted {
+    /// The tags that were deleted with it.
+    pub tags: Vec<Tag>,
+    /// A live manifest that references it. It is served for as long as that one is.
+    pub kept_by: Option<Digest>,
+}
+
+
+impl Registry {
+/// Deletes a manifest and the tags that name it.
+    ///
+    /// # Errors
+    /// [`ManifestError::Unknown`].
+    pub async fn delete_manifest(
+        &self,
+        permit: &Permit<DeleteRight>,
+        digest: &Digest,
+        request: &Arc<str>,
+    ) -> Result<Deleted, ManifestError> {
+        let act = self.act(permit.actor(), request);
+        self.store.make_room();
+        let due = self.store.due();
+        let outcome = self
+            .store
+            .meta()
+            .delete_manifest(permit.repository(), digest, due, act.clone())
+            .await
+            .map_err(InternalFault::from)?;
+        match outcome {
+            DeletedManifest::Done { tags, kept_by } => {
+                self.forget_labels(permit.repository(), digest, &act).await;
+                Ok(Deleted { tags, kept_by })
+            }
+            DeletedManifest::Absent => {
+                let reference = Reference::Digest(*digest);
+                if self.delete_cached(permit.actor(), permit.repository(), Some(&reference), request).await? {
+                    return Ok(Deleted { tags: Vec::new(), kept_by: None });
+                }
+                Err(ManifestError::Unknown)
+            }
+            DeletedManifest::NotHome(site) => Err(ManifestError::NotHome(site)),
+        }
+    }
+
+/// Removes a blob from the repository. Its bytes are deleted once nothing else references them.
+    pub async fn delete_blob(
+        &self,
+        permit: &Permit<DeleteRight>,
+        digest: &Digest,
+        request: &std::sync::Arc<str>,
+    ) -> Result<(), BlobError> {
+        let act = self.act(permit.actor(), request);
+        self.store.make_room();
+        let due = self.store.due();
+        let outcome =
+            self.store.meta().unlink_blob(permit.repository(), digest, due, act).await.map_err(InternalFault::from)?;
+        match outcome {
+            UnlinkedBlob::Done => Ok(()),
+            UnlinkedBlob::Absent => Err(BlobError::Unknown),
+            UnlinkedBlob::Pinned { by } => Err(BlobError::Pinned { by }),
+        }
+    }
+
+/// Evicts an image or a whole repository. Returns whether it was cached. The next pull fetches it again.
+    pub(super) async fn delete_cached(
+        &self,
+        actor: &Actor,
+        name: &RepositoryName,
+        reference: Option<&Reference>,
+        request: &Arc<str>,
+    ) -> Result<bool, ManifestError> {
+        let image = match reference {
+            Some(reference) => match self.cached_image(name, reference) {
+                Some(image) => Some(image.digest),
+                None => return Ok(false),
+            },
+            None => None,
+        };
+        let (mirror, repository) = (self.mirror.clone(), name.clone());
+        let work = async move { mirror.let_go(&repository, image.as_ref()).await };
+        // The eviction continues if the client disconnects.
+        let freed = self.scope.run("delete from a cache", work).await.map_err(InternalFault::from)?;
+        let Some(freed) = freed? else { return Ok(false) };
+        if let Some(image) = &image {
+            // The store itself logs the deletion of a repository.
+            self.note_uncached(actor, name, image, freed, request);
+        }
+        Ok(true)
+    }
+
+/// Removes the labels of a deleted manifest, so that a later push of it starts without them. On failure they stay
+    /// on the invisible manifest.
+    pub(super) async fn forget_labels(&self, repository: &RepositoryName, digest: &Digest, act: &Act) {
+        let has_any = self.directory.read(|book| book.labels_on(repository, digest).next().is_some());
+        if !has_any {
+            return;
+        }
+        let decide = |draft: &mut DirectoryDraft<'_>| {
+            draft.forget_labels_of(repository, digest);
+            Ok::<_, DirectoryError>(())
+        };
+        if let Err(error) = self.directory.change(act, decide).await {
+            tracing::warn!(%repository, %digest, %error, "labels of a deleted manifest were not removed");
+        }
+    }
+}
+

@@ -1,0 +1,62 @@
+//! A project as lists show it, with facts from the features that concern it.
+
+
+use crate::auth::PrincipalKind;
+use crate::directory::entry::ProjectEntry;
+use crate::directory::proxied::ProxySettings;
+use crate::policy::sight::Sight;
+use crate::registry::Registry;
+use crate::registry::members;
+use storage::error::InternalFault;
+/// Information about a project beyond its settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProjectDetails {
+    /// The id of its owner, if the account still exists.
+    pub owner: Option<u32>,
+    /// The caller's roles, strongest first.
+    pub roles: Vec<u32>,
+    /// The number of repositories.
+    pub repositories: u64,
+    /// Its upstreams by id and name, in priority order.
+    pub upstreams: Vec<(u32, String)>,
+    /// The URL of the first upstream, if anyone may pull its content through the project. Used to configure runtimes.
+    pub mirror_of: Option<String>,
+    /// Whether it is a proxy cache that enforces a gate.
+    pub is_gated: bool,
+    /// Whether it has retention rules or a schedule for them.
+    pub has_retention: bool,
+    /// Whether the caller sees all of its repositories, and not only those of a grant.
+    pub is_seen_whole: bool,
+    /// Whether the caller is authenticated. Site names are hidden from everyone else.
+    pub is_for_account: bool,
+}
+
+
+impl Registry {
+/// Returns information about a project beyond its settings.
+    pub async fn about_project(&self, sight: &Sight, project: &ProjectEntry) -> Result<ProjectDetails, InternalFault> {
+        let repositories = self.count_repositories(sight, project).await?;
+        Ok(self.directory.read(|book| ProjectDetails {
+            owner: book.owner_of(project).map(|owner| owner.is.id),
+            roles: match sight.holder() {
+                PrincipalKind::User(id) => members::roles_of(book, &project.scope, id),
+                PrincipalKind::Anonymous | PrincipalKind::Robot(_) | PrincipalKind::Operator => Vec::new(),
+            },
+            repositories,
+            upstreams: ProxySettings::upstreams_of(&project.settings)
+                .into_iter()
+                .filter_map(|id| Some((id, book.upstreams().get(id)?.name.clone())))
+                .collect(),
+            is_seen_whole: sight.sees_whole(book, project),
+            is_for_account: sight.holder() != PrincipalKind::Anonymous,
+            has_retention: crate::registry::retention::has_policy(book, project),
+            is_gated: project.proxied.is_some() && crate::registry::security::rules::enforces_gates(book, project),
+            mirror_of: ProxySettings::upstreams_of(&project.settings)
+                .first()
+                .and_then(|id| book.upstreams().get(*id))
+                .filter(|upstream| upstream.open && project.settings.public)
+                .map(|upstream| upstream.url.clone()),
+        }))
+    }
+}
+

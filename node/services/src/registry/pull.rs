@@ -1,0 +1,248 @@
+//! The path of a pull: the permit is given, the gates decide, and the content is read.
+//! 
+//! A tag whose newest version is unavailable falls back to an earlier one: see [`crate::outage`].
+
+
+use crate::registry::security::admit::PullRefusal;
+use serde_json::json;
+use storage::audit::AuditDraft;
+use storage::audit::AuditEvent;
+use crate::registry::blobs::Blob;
+use crate::registry::blobs::BlobError;
+use crate::registry::blobs::ReadableBlob;
+use protocol::Digest;
+use crate::directory::entry::ProjectEntry;
+use crate::directory::proxied::ProxySettings;
+use crate::fetch::FetchError;
+use crate::policy::Permit;
+use crate::policy::ProjectPermit;
+use crate::policy::PullRight;
+use crate::proxy::preset::RegistryVendor;
+use crate::registry::Registry;
+use crate::registry::manifests::ManifestError;
+use crate::registry::metadata::IN_PATH;
+use crate::registry::mirror::manifests::Served;
+use crate::registry::mirror::tags::Plan;
+use crate::registry::outage::fallback::TagAnswer;
+use crate::registry::outage::fallback::TagRequest;
+use protocol::ProjectName;
+use protocol::Reference;
+use protocol::RepositoryName;
+use protocol::Tag;
+use std::pin::pin;
+use std::sync::Arc;
+use storage::error::InternalFault;
+/// A proxy project that serves requests naming a registry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirrorProject {
+    /// The project.
+    pub project: ProjectName,
+    /// Whether anonymous clients may pull from it.
+    pub open: bool,
+    /// The project's setting [`IN_PATH`].
+    pub in_path: Option<bool>,
+    /// Set for a cache of Docker Hub, where every name is `OWNER/NAME`.
+    is_of_docker_hub: bool,
+}
+
+impl MirrorProject {
+    /// Whether a runtime has already prefixed a name with this project, as with containerd's `override_path`. The
+    /// upstream may have an owner with the project's name, so only Docker Hub's names are unambiguous.
+    #[must_use]
+    pub fn is_named_in(&self, name: &RepositoryName) -> bool {
+        name.project_str() == self.project.as_str()
+            && self.in_path.unwrap_or_else(|| self.is_of_docker_hub && name.path().contains('/'))
+    }
+}
+
+/// An explanation of how a pull would be served.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WhyPull {
+    /// The upstreams that would be queried, and whether each is currently skipped.
+    pub upstreams: Vec<(String, bool)>,
+    /// The upstreams whose last request failed, each with the cause.
+    pub failures: Vec<(String, String)>,
+    /// The plan for the pull; `None`: the image was pushed here, and no upstream is queried.
+    pub plan: Option<Plan>,
+}
+
+
+impl Registry {
+/// Returns the manifest that a client gets for a reference. `head`: only the digest, type and size are needed.
+    ///
+    /// A client that is about to push skips the push if the tag has its digest, so its `HEAD` gets no earlier version.
+    /// A failure would abort its push, so an unreachable manifest is reported as unknown.
+    ///
+    /// A gate may wait with the manifest in memory, so `reserve` is called for that many bytes first. `None`: it
+    /// refused.
+    pub async fn pull_manifest<Share>(
+        &self,
+        permit: &Permit<PullRight>,
+        (reference, head): (&Reference, bool),
+        request: &Arc<str>,
+        reserve: impl Fn(u64) -> Option<Share>,
+    ) -> Result<Option<Served>, ManifestError> {
+        let place = self.proxied_for(permit);
+        let may_lack_parts = place.is_some() || self.mesh.member().is_some();
+        let needs_no_bytes = head && (place.is_none() || !self.is_gated(permit));
+        let is_before_push = head && permit.is_for_push();
+        let request = match reference {
+            Reference::Tag(tag) if !is_before_push => Some(TagRequest { permit, tag, id: request, reserve: &reserve }),
+            Reference::Tag(_) | Reference::Digest(_) => None,
+        };
+        // In a block, so that the two steps share their space in the request's future.
+        let newest = {
+            let newest = pin!(self.read_manifest_in(permit, place, reference, needs_no_bytes));
+            match &request {
+                None => newest.await,
+                Some(request) => match self.read_tag_in_time(request, newest).await {
+                    TagAnswer::Newest(newest) => newest,
+                    TagAnswer::Earlier(served) => return Ok(Some(served)),
+                },
+            }
+        };
+        if let Some(request) = &request
+            && let Some(served) = self.earlier_version(request, &newest).await
+        {
+            return Ok(Some(served));
+        }
+        let mut served = match newest {
+            Err(ManifestError::Fetch(FetchError::Unreachable(_))) if is_before_push => Err(ManifestError::Unknown),
+            newest => newest,
+        }?;
+        if !self.admit_manifest(permit, &mut served, &reserve).await? {
+            return Ok(None);
+        }
+        if !head
+            && may_lack_parts
+            && !served.is_index()
+            && let Some(watch) = self.watch_manifest(permit, served.digest())
+        {
+            watch.await;
+        }
+        Ok(Some(served))
+    }
+
+/// Reads a manifest for the node's internal use.
+    pub(super) async fn read_manifest(
+        &self,
+        permit: &Permit<PullRight>,
+        reference: &Reference,
+    ) -> Result<Served, ManifestError> {
+        let mut served = self.read_manifest_in(permit, self.proxied_for(permit), reference, false).await?;
+        self.admit_manifest(permit, &mut served, |_| Some(())).await?;
+        Ok(served)
+    }
+
+/// Returns the proxy projects for the registry `ns`, ordered by upstream priority and then by age.
+    #[must_use]
+    pub fn stand_ins(&self, ns: &str) -> Vec<MirrorProject> {
+        self.directory.read(|book| {
+            let Some(upstream) = book.upstreams().meant_by(ns) else { return Vec::new() };
+            let stands = book.projects().filter_map(|project| {
+                let at = ProxySettings::upstreams_of(&project.settings).iter().position(|id| *id == upstream.id)?;
+                Some(((at, project.settings.id), project))
+            });
+            let mut stands: Vec<_> = stands.collect();
+            stands.sort_unstable_by_key(|(rank, _)| *rank);
+            let mut vendors = upstream.kind.parse().ok().into_iter().chain(RegistryVendor::of_host(ns));
+            let is_docker_hub = vendors.any(|vendor| vendor == RegistryVendor::DockerHub);
+            let stand_in = |project: &ProjectEntry| MirrorProject {
+                project: project.name.clone(),
+                open: upstream.open && project.settings.public,
+                in_path: project.settings.metadata.get(IN_PATH).map(|value| value == "true"),
+                // Docker Hub is also reached through other mirrors, whose type does not reveal that.
+                is_of_docker_hub: is_docker_hub || project.name.as_str() == "dockerhub",
+            };
+            stands.into_iter().map(|(_, project)| stand_in(project)).collect()
+        })
+    }
+
+/// Explains how a pull of a tag would be served.
+    pub async fn why_pull(
+        &self,
+        _permit: &ProjectPermit,
+        repository: &RepositoryName,
+        tag: &Tag,
+    ) -> Result<WhyPull, ManifestError> {
+        let own =
+            self.store.meta().artifact(repository, &Reference::Tag(tag.clone())).await.map_err(InternalFault::from)?;
+        let Some(place) = self.mirror.place(repository).filter(|_| own.is_none()) else {
+            return own
+                .map(|_| WhyPull { upstreams: Vec::new(), failures: Vec::new(), plan: None })
+                .ok_or(ManifestError::Unknown);
+        };
+        let standings = self.mirror.standings();
+        let rests = |id: u32| standings.iter().any(|(is, how)| is.id == id && how.resting);
+        let upstreams = place.upstreams.iter().map(|is| (is.name.clone(), rests(is.id))).collect();
+        let failures = place
+            .upstreams
+            .iter()
+            .filter_map(|is| Some((is.name.clone(), self.mirror.last_error(is)?.to_string())))
+            .collect();
+        Ok(WhyPull { upstreams, failures, plan: Some(self.mirror.plan(&place, tag).await?) })
+    }
+
+/// Opens a blob, or its download, for reading.
+    ///
+    /// A missing blob is fetched only if a manifest of this repository, or the record of one, names it
+    /// (`Fetch::wanted`). `Fetch::from_sites` then checks the region, and starts or joins the single download of that
+    /// digest from other sites (`fetch/peers.rs`). The client streams it as it arrives.
+    pub async fn read_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
+        self.admit_blob(permit, digest).await?;
+        self.watch_blob(permit, digest);
+        let found = self.read_blob_in(permit, self.proxied_for(permit), digest).await;
+        if found.as_ref().is_err_and(BlobError::is_unavailable) {
+            self.recheck_images();
+        }
+        found
+    }
+
+/// Finds a blob without opening it (HEAD). A blob that a read would fetch counts as present.
+    pub async fn blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
+        self.admit_blob(permit, digest).await?;
+        let found = self.blob_by_name(permit, digest).await?;
+        self.if_permitted(permit, found).await?.ok_or(BlobError::Unknown)
+    }
+
+/// Counts a pull that served the manifest's content, not just its name.
+    pub fn count_pull(&self, permit: &Permit<PullRight>, reference: &Reference, digest: &Digest) {
+        if !permit.ignores_pulls() {
+            self.pulls.count(permit.repository(), *digest, reference, self.clock.now());
+        }
+    }
+
+/// Logs a pull that a gate or a denial rejected. Runtimes retry, so repeats are counted.
+    pub fn note_refused_pull(
+        &self,
+        permit: &Permit<PullRight>,
+        reference: &Reference,
+        refusal: &PullRefusal,
+        request: &Arc<str>,
+    ) {
+        let after = Some(json!({ "digest": refusal.digest(), "objection": refusal.reason() }));
+        let told = AuditEvent { after, ..self.pull_event(permit, reference).refused("DENIED") };
+        self.sink().note_repeated(AuditDraft { act: self.act(&self.puller(permit), request), told });
+    }
+}
+
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_owner_who_is_called_like_the_project_is_not_taken_for_it() {
+        for (name, is_of_docker_hub, in_path, is_named) in [
+            ("hub/library/nginx", true, None, true),
+            ("hub/nginx", true, None, false),
+            ("hub/group/api", false, None, false),
+            ("hub/pause", false, Some(true), true),
+            ("hub/library/nginx", true, Some(false), false),
+            ("hubs/library/nginx", true, Some(true), false),
+        ] {
+            let project = MirrorProject { project: "hub".parse().unwrap(), open: true, in_path, is_of_docker_hub };
+            assert_eq!(project.is_named_in(&name.parse().unwrap()), is_named, "{name}");
+        }
+    }
+}

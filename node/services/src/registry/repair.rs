@@ -1,0 +1,60 @@
+//! Repair of damaged blobs from other sites, in the background.
+
+
+use crate::registry::Registry;
+use protocol::Digest;
+use std::collections::BTreeMap;
+use std::time::Duration;
+/// The pause after a failed repair. It doubles with each further one.
+const FIRST_PAUSE: Duration = Duration::from_secs(2);
+
+const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+
+/// Repositories of a blob through which a repair is tried.
+const REPOSITORIES: usize = 8;
+
+
+impl Registry {
+/// Repairs damaged blobs from other sites, as long as it is polled.
+    pub async fn repair_blobs(&self) {
+        // The next attempt at each blob, and the pause after it.
+        let mut due = BTreeMap::<Digest, (Duration, Duration)>::new();
+        let mut signal = self.store.damage_signal();
+        loop {
+            signal.mark_unchanged();
+            let (damaged, now) = (self.store.damaged_blobs().await.unwrap_or_default(), self.clock.monotonic());
+            due = damaged.into_iter().map(|it| (it, due.get(&it).copied().unwrap_or((now, FIRST_PAUSE)))).collect();
+            let ready: Vec<_> = due.extract_if(.., |_, (at, _)| *at <= now).collect();
+            for (digest, (_, pause)) in ready {
+                if !Box::pin(self.repair_blob(&digest)).await {
+                    due.insert(digest, (self.clock.monotonic() + pause, (pause * 2).min(LONGEST_PAUSE)));
+                }
+            }
+            let wait = due.values().map(|(at, _)| at.saturating_sub(self.clock.monotonic())).min();
+            tokio::select! {
+                _ = signal.changed() => {}
+                () = self.clock.sleep(wait.unwrap_or_default()), if wait.is_some() => {}
+            }
+        }
+    }
+
+/// Returns whether a blob was repaired. A proxy cache and a metered site leave it to the next pull.
+    async fn repair_blob(&self, digest: &Digest) -> bool {
+        if self.mesh.member().is_none() || self.fetch.is_metered_here() {
+            return false;
+        }
+        for repository in self.store.meta().blob_repositories(digest, REPOSITORIES).await.unwrap_or_default() {
+            if matches!(self.fetch.wanted(&repository, digest).await, Ok(None)) {
+                continue;
+            }
+            if let Some(pace) = self.background_pace(&repository).await
+                && self.fetch.paced_blob(&repository, digest, pace).await.is_ok()
+            {
+                tracing::info!(%digest, "a damaged blob was repaired from another site");
+                return true;
+            }
+        }
+        false
+    }
+}
+

@@ -1,0 +1,26 @@
+//! The site that forwarded a request.
+
+
+use services::auth::ClientCredentials;
+use services::mesh::forward::Caller;
+use std::net::IpAddr;
+use std::net::Ipv6Addr;
+/// The site that forwarded a request.
+#[derive(Clone, Debug)]
+pub struct Through {
+    /// The forwarding site.
+    pub caller: Caller,
+    /// The caller that it vouches for, if it is trusted to. Otherwise the request has credentials, which are checked
+    /// here.
+    pub credentials: Option<ClientCredentials>,
+}
+
+impl Through {
+    /// The party that such requests are accounted to: a site has a log-in limit, as an address has.
+    #[must_use]
+    pub fn party(&self) -> IpAddr {
+        let [a, b, c, d, e, f, g, ..] = self.caller.node.0;
+        IpAddr::V6(Ipv6Addr::from([0xfd, a, b, c, d, e, f, g, 0, 0, 0, 0, 0, 0, 0, 0]))
+    }
+}
+
